@@ -62,12 +62,20 @@ export class Telemetry {
     #loggers: readonly Logger[] = [];
     #counters: readonly Counters[] = [];
     #tracers: readonly Tracer[] = [];
+    /** This lock client's share of each gauge. */
+    readonly #gauges: Record<Gauge, number> = { 'acquire.waiting': 0, 'lease.held': 0 };
 
     setReferences(references: IReferences): void {
         const find = <T>(type: string): T[] => references.getOptional<T>(new Descriptor('*', type, '*', '*', '1.0'));
+        const previousCounters = this.#counters;
         this.#loggers = find('logger');
         this.#counters = find('counters');
         this.#tracers = find('tracer');
+        // Move this client's share to the new counters, which will receive the matching decrements.
+        for (const gauge of GAUGES.filter((name) => this.#gauges[name] > 0)) {
+            publishGauge(previousCounters, gauge, -this.#gauges[gauge]);
+            publishGauge(this.#counters, gauge, this.#gauges[gauge]);
+        }
     }
 
     /** Logs a message with `util.format` placeholders. */
@@ -91,12 +99,9 @@ export class Telemetry {
         callEach(this.#counters, (counters) => counters.incrementOne(`${COMPONENT}.${counter}`));
     }
 
-    /** Adds one to a gauge. Returns the function that subtracts it again, or undefined if nothing would record it. */
-    raiseGauge(gauge: Gauge): (() => void) | undefined {
-        const recipients = this.#counters;
-        if (recipients.length === 0) return undefined;
-        adjustGauge(recipients, gauge, 1);
-        return () => adjustGauge(recipients, gauge, -1);
+    adjustGauge(gauge: Gauge, delta: 1 | -1): void {
+        this.#gauges[gauge] += delta;
+        if (this.#counters.length > 0) publishGauge(this.#counters, gauge, delta);
     }
 
     /** Publishes every counter and gauge, so that alerts on their rate also see the first event. */
@@ -104,7 +109,7 @@ export class Telemetry {
         for (const counter of COUNTERS) {
             callEach(this.#counters, (counters) => counters.increment(`${COMPONENT}.${counter}`, 0));
         }
-        for (const gauge of GAUGES) adjustGauge(this.#counters, gauge, 0);
+        for (const gauge of GAUGES) publishGauge(this.#counters, gauge, 0);
     }
 
     /** Counts, times and traces one acquiring call. Returns undefined if nothing would record it. */
@@ -161,7 +166,7 @@ export class Telemetry {
     }
 }
 
-function adjustGauge(recipients: readonly Counters[], gauge: Gauge, delta: number): void {
+function publishGauge(recipients: readonly Counters[], gauge: Gauge, delta: number): void {
     callEach(recipients, (counters) => {
         const values = gaugeValues.get(counters) ?? {};
         const value = (values[gauge] ?? 0) + delta;

@@ -1,6 +1,7 @@
 import type { LockContext } from '../context';
 import { lockError } from '../errors';
 import { formatKeys } from '../keys';
+import type { ListEntry } from '../LinkedList';
 import type { EndMeasurement } from '../Telemetry';
 import type { HeldKeys, LockTerms } from './HeldKeys';
 import type { AutoRenewedGrant, LeaseBackend } from './LeaseBackend';
@@ -21,19 +22,12 @@ export interface GrantHandle {
     onSessionClosing(reason: Error): void;
 }
 
-interface HeldState {
-    readonly status: 'held';
-    readonly endHoldTiming: EndMeasurement | undefined;
-    /** Present while the session tracks the grant as auto-renewed. */
-    stopTracking: (() => void) | undefined;
-    interruption?: Error;
-}
-
 type GrantState =
-    | HeldState
+    | { readonly status: 'held'; readonly interruption?: Error }
     | { readonly status: 'released' }
     | { readonly status: 'lost'; readonly cause: string; isReported: boolean };
 
+const HELD: GrantState = { status: 'held' };
 const RELEASED: GrantState = { status: 'released' };
 const OWNERSHIP_LOST = 'was lost: Redis no longer has it under this holder';
 
@@ -47,19 +41,24 @@ const OWNERSHIP_LOST = 'was lost: Redis no longer has it under this holder';
  */
 export class Grant implements WatchdogTarget, AutoRenewedGrant {
     readonly #heldKeys: HeldKeys;
-    readonly #handles = new Set<GrantHandle>();
-    #state: GrantState;
+    readonly #endHoldTiming: EndMeasurement | undefined;
+    /** The open handle of the call that acquired the lock. */
+    #outerHandle: GrantHandle | undefined;
+    /** The open handles of reentrant calls. Created on demand, because most locks are never re-entered. */
+    #nestedHandles: Set<GrantHandle> | undefined;
+    #state = HELD;
     /** Created on demand: a lock that is neither renewed nor observed needs no timer. */
     #watchdog: Watchdog | undefined;
+    /** Present while the session tracks the grant as auto-renewed. */
+    #trackingEntry: ListEntry | undefined;
 
     constructor(heldKeys: HeldKeys) {
         this.#heldKeys = heldKeys;
-        const endHoldTiming = heldKeys.backend.telemetry.beginTiming('lease.hold_time');
-        this.#state = { status: 'held', endHoldTiming, stopTracking: undefined };
+        this.#endHoldTiming = heldKeys.backend.telemetry.beginTiming('lease.hold_time');
     }
 
     get terms(): LockTerms {
-        return this.#heldKeys.terms;
+        return this.#heldKeys;
     }
 
     get backend(): LeaseBackend {
@@ -86,7 +85,7 @@ export class Grant implements WatchdogTarget, AutoRenewedGrant {
 
     /** Whether some critical section that was entered under this grant is known to be still running. */
     isInUse(): boolean {
-        return [...this.#handles].some((handle) => handle.isReleaseExpected);
+        return [...this.#handles()].some((handle) => handle.isReleaseExpected);
     }
 
     /** Keeps the keys locked for at least this many milliseconds from now, even if the grant is released earlier. */
@@ -120,8 +119,9 @@ export class Grant implements WatchdogTarget, AutoRenewedGrant {
     }
 
     attach(handle: GrantHandle): void {
-        this.#handles.add(handle);
-        this.updateAutoRenewal();
+        if (this.#outerHandle === undefined && this.#nestedHandles === undefined) this.#outerHandle = handle;
+        else (this.#nestedHandles ??= new Set()).add(handle);
+        if (handle.autoRenew) this.#setWatchdogMode('renewing');
     }
 
     /**
@@ -131,10 +131,11 @@ export class Grant implements WatchdogTarget, AutoRenewedGrant {
      */
     async detach(handle: GrantHandle): Promise<boolean> {
         this.#reportLossOnce(handle);
-        this.#handles.delete(handle);
+        if (handle === this.#outerHandle) this.#outerHandle = undefined;
+        else this.#nestedHandles?.delete(handle);
         const wasHeld = this.#state.status === 'held';
-        if (this.#handles.size > 0) {
-            this.updateAutoRenewal();
+        if (this.#outerHandle !== undefined || this.#nestedHandles?.size) {
+            if (handle.autoRenew) this.updateAutoRenewal();
             return wasHeld;
         }
         this.#end(RELEASED);
@@ -154,12 +155,12 @@ export class Grant implements WatchdogTarget, AutoRenewedGrant {
     /** Aborts the signal of every current and future handle, without releasing the lock. */
     interrupt(reason: Error): void {
         if (this.#state.status !== 'held') return;
-        this.#state.interruption ??= reason;
-        for (const handle of this.#handles) handle.abort(reason);
+        this.#state = { status: 'held', interruption: this.#state.interruption ?? reason };
+        for (const handle of this.#handles()) handle.abort(reason);
     }
 
     onSessionClosing(reason: Error): void {
-        for (const handle of this.#handles) handle.onSessionClosing(reason);
+        for (const handle of this.#handles()) handle.onSessionClosing(reason);
     }
 
     /** @throws ConflictException `LOCK_LOST`, or the store's error */
@@ -170,17 +171,17 @@ export class Grant implements WatchdogTarget, AutoRenewedGrant {
 
     renewalTtl(): number {
         let longest = 0;
-        for (const handle of this.#handles) if (handle.autoRenew) longest = Math.max(longest, handle.ttl);
+        for (const handle of this.#handles()) if (handle.autoRenew) longest = Math.max(longest, handle.ttl);
         return longest;
     }
 
     renewNow(): void {
-        void this.#watchdog?.runNow();
+        this.#watchdog?.runNow();
     }
 
     /** Starts or stops automatic renewal, according to the handles. */
     updateAutoRenewal(): void {
-        for (const handle of this.#handles) {
+        for (const handle of this.#handles()) {
             if (handle.autoRenew) return this.#setWatchdogMode('renewing');
         }
         if (this.#watchdog !== undefined) this.#setWatchdogMode('observing');
@@ -197,14 +198,19 @@ export class Grant implements WatchdogTarget, AutoRenewedGrant {
         this.#lose(renewalError === undefined ? 'expired' : `expired because it could not be renewed: ${renewalError}`);
     }
 
+    *#handles(): Generator<GrantHandle, void> {
+        if (this.#outerHandle !== undefined) yield this.#outerHandle;
+        yield* this.#nestedHandles ?? [];
+    }
+
     #lose(cause: string): void {
         if (this.#state.status !== 'held') return;
         // A lease that is not renewed may be meant to expire, so its expiry is reported only if it is released late.
         const isUnexpected = this.isAutoRenewed() || cause === OWNERSHIP_LOST;
         this.#end({ status: 'lost', cause, isReported: false });
-        const [firstHandle] = this.#handles;
+        const [firstHandle] = this.#handles();
         if (isUnexpected && firstHandle !== undefined) this.#reportLossOnce(firstHandle);
-        for (const handle of this.#handles) handle.abort(this.notHeldError());
+        for (const handle of this.#handles()) handle.abort(this.notHeldError());
     }
 
     #reportLossOnce(handle: GrantHandle): void {
@@ -217,20 +223,19 @@ export class Grant implements WatchdogTarget, AutoRenewedGrant {
     #end(finalState: GrantState): void {
         if (this.#state.status !== 'held') return;
         if (this.#watchdog !== undefined) this.#setWatchdogMode('stopped');
-        this.#state.endHoldTiming?.();
+        this.#endHoldTiming?.();
         this.#state = finalState;
     }
 
     #setWatchdogMode(mode: WatchdogMode): void {
-        const state = this.#state;
-        if (state.status !== 'held') return;
+        if (this.#state.status !== 'held') return;
         this.#watchdog ??= new Watchdog(this);
         this.#watchdog.setMode(mode);
         if (mode === 'renewing') {
-            state.stopTracking ??= this.backend.trackAutoRenewal(this);
-        } else {
-            state.stopTracking?.();
-            state.stopTracking = undefined;
+            this.#trackingEntry ??= this.backend.trackAutoRenewal(this);
+        } else if (this.#trackingEntry !== undefined) {
+            this.backend.untrackAutoRenewal(this.#trackingEntry);
+            this.#trackingEntry = undefined;
         }
     }
 }

@@ -17,11 +17,17 @@ export interface LockTerms {
  *
  * It knows nothing about callers. An {@link Attempt} fills it, and a {@link Grant} then shares it among leases.
  */
-export class HeldKeys {
+export class HeldKeys implements LockTerms {
     readonly backend: LeaseBackend;
-    readonly terms: LockTerms;
-    /** Every key that may need a release, with its fencing token once it is granted. */
-    readonly #fencingTokens = new Map<string, number | undefined>();
+    readonly holderId: string;
+    readonly ttl: number;
+    readonly owner: string | undefined;
+    readonly permits: number;
+    // Every key that may need a release, with its fencing token once it is granted. Most locks have one key, and a Map
+    // would be a fifth of their memory.
+    #firstKey: string | undefined;
+    #firstFencingToken: number | undefined;
+    #otherKeys: Map<string, number | undefined> | undefined;
     readonly #deadline = new Deadline();
     /** The end of `minHoldTime` on the monotonic clock, or 0. */
     #minHoldUntil = 0;
@@ -30,16 +36,19 @@ export class HeldKeys {
 
     constructor(backend: LeaseBackend, terms: LockTerms) {
         this.backend = backend;
-        this.terms = terms;
+        this.holderId = terms.holderId;
+        this.ttl = terms.ttl;
+        this.owner = terms.owner;
+        this.permits = terms.permits;
     }
 
     get keys(): string[] {
-        return [...this.#fencingTokens.keys()];
+        return this.#firstKey === undefined ? [] : [this.#firstKey, ...(this.#otherKeys?.keys() ?? [])];
     }
 
     /** Returns undefined unless the key has been granted. */
     fencingTokenFor(key: string): number | undefined {
-        return this.#fencingTokens.get(key);
+        return key === this.#firstKey ? this.#firstFencingToken : this.#otherKeys?.get(key);
     }
 
     /** Milliseconds until the deadline, or 0 if it has passed. */
@@ -53,25 +62,26 @@ export class HeldKeys {
     }
 
     /**
-     * Requests one key and records the outcome.
+     * Requests one key and records the outcome. The first key must be granted before another is requested.
      *
      * @param send performs the request with the given TTL
      */
-    async request(key: string, send: (ttl: number) => Promise<AcquireReply>): Promise<AcquireReply> {
-        const isFirstKey = this.#fencingTokens.set(key, undefined).size === 1;
+    request(key: string, send: (ttl: number) => Promise<AcquireReply>): Promise<AcquireReply> {
+        this.#record(key, undefined);
         const sentAt = currentInstant();
-        const reply = await send(this.#storeTtl(this.terms.ttl));
-        if (reply.status === 'granted') {
-            this.#fencingTokens.set(key, reply.fencingToken);
+        return send(this.#storeTtl(this.ttl)).then((reply) => {
+            if (reply.status !== 'granted') return reply;
+            this.#record(key, reply.fencingToken);
             // The first key is the first to expire, so it determines the deadline.
-            if (isFirstKey) this.#deadline.extend(sentAt, this.terms.ttl);
-        }
-        return reply;
+            if (key === this.#firstKey) this.#deadline.extend(sentAt, this.ttl);
+            return reply;
+        });
     }
 
     /** Removes a key whose request is known to have left nothing in the store, so that it needs no release. */
     forget(key: string): void {
-        this.#fencingTokens.delete(key);
+        if (key === this.#firstKey) this.#firstKey = undefined;
+        else this.#otherKeys?.delete(key);
     }
 
     /**
@@ -96,7 +106,7 @@ export class HeldKeys {
     release(): Promise<boolean> {
         const request = this.#beginRelease(this.#minHoldUntil);
         // Most locks have one key, for which Promise.all is a measurable cost.
-        const onlyKey = this.#fencingTokens.size === 1 ? this.#fencingTokens.keys().next().value : undefined;
+        const onlyKey = this.#otherKeys === undefined ? this.#firstKey : undefined;
         if (onlyKey !== undefined) return this.backend.release(onlyKey, request);
         const releases = this.keys.map((key) => this.backend.release(key, request));
         return Promise.all(releases).then((results) => !results.includes(false));
@@ -108,16 +118,22 @@ export class HeldKeys {
         await Promise.all(this.keys.map((key) => this.backend.releaseQuietly(key, request)));
     }
 
+    #record(key: string, fencingToken: number | undefined): void {
+        this.#firstKey ??= key;
+        if (key === this.#firstKey) this.#firstFencingToken = fencingToken;
+        else (this.#otherKeys ??= new Map()).set(key, fencingToken);
+    }
+
     #beginRelease(retainUntil: number): ReleaseRequest {
         // Retrying is pointless once the keys have expired anyway.
-        const retryUntil = Math.max(monotonicNow() + this.terms.ttl, this.#deadline.monotonic, this.#minHoldUntil);
-        this.#releaseRequest = { holderId: this.terms.holderId, retainUntil, retryUntil };
+        const retryUntil = Math.max(monotonicNow() + this.ttl, this.#deadline.monotonic, this.#minHoldUntil);
+        this.#releaseRequest = { holderId: this.holderId, retainUntil, retryUntil };
         return this.#releaseRequest;
     }
 
     async #renewKey(key: string, ttl: number): Promise<boolean> {
         try {
-            return await this.backend.renew(key, this.terms.holderId, ttl);
+            return await this.backend.renew(key, this.holderId, ttl);
         } finally {
             // If a release overtook this renewal, the renewal may have reclaimed or extended the key.
             if (this.#releaseRequest !== undefined) void this.backend.releaseQuietly(key, this.#releaseRequest);

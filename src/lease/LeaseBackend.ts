@@ -1,3 +1,4 @@
+import type { ListEntry } from '../LinkedList';
 import type { Telemetry } from '../Telemetry';
 
 /** What leases need from the session in which they were acquired. */
@@ -21,8 +22,10 @@ export interface LeaseBackend {
     /** Releases a key as internal cleanup. Never rejects, and does nothing once the session has closed. */
     releaseQuietly(key: string, request: ReleaseRequest): Promise<void>;
 
-    /** Registers a lock while it is renewed automatically. Returns the function that unregisters it. */
-    trackAutoRenewal(grant: AutoRenewedGrant): () => void;
+    /** Registers a lock while it is renewed automatically. */
+    trackAutoRenewal(grant: AutoRenewedGrant): ListEntry;
+
+    untrackAutoRenewal(entry: ListEntry): void;
 }
 
 /** Times are on the monotonic clock, so that they stay correct when the release is retried. */

@@ -52,10 +52,13 @@ export class Watchdog {
     }
 
     /** Checks the deadline and renews immediately, instead of at the scheduled time. */
-    async runNow(): Promise<void> {
+    runNow(): void {
         this.#target.checkExpiry();
         this.#runIn(this.#target.remaining());
-        if (this.#mode !== 'renewing') return;
+        if (this.#mode === 'renewing') void this.#renew();
+    }
+
+    async #renew(): Promise<void> {
         const ttl = this.#target.renewalTtl();
         try {
             await this.#target.renew(ttl);
@@ -76,6 +79,6 @@ export class Watchdog {
 
     #runIn(delay: number): void {
         stopTimer(this.#timer);
-        if (this.#mode !== 'stopped') this.#timer = startTimer(delay, () => void this.runNow());
+        if (this.#mode !== 'stopped') this.#timer = startTimer(delay, this.runNow.bind(this));
     }
 }

@@ -146,7 +146,7 @@ export class Acquisition implements WaiterListener {
     async #wait(store: LockStore): Promise<void> {
         this.#waiter.enforceTimeout();
         const { clientId, telemetry } = this.#host.leaseBackend;
-        const lowerGauge = telemetry.raiseGauge('acquire.waiting');
+        telemetry.adjustGauge('acquire.waiting', 1);
         try {
             await waitAtMost(store.subscribe(clientId), Math.min(MAX_SUBSCRIBE_WAIT_MS, this.request.timeout / 2));
             do {
@@ -154,7 +154,7 @@ export class Acquisition implements WaiterListener {
                 if (this.#lastOutcome?.status === 'failed') await this.#waiter.sleep(this.#retryDelay());
             } while (!this.#waiter.isDone);
         } finally {
-            lowerGauge?.();
+            telemetry.adjustGauge('acquire.waiting', -1);
         }
     }
 

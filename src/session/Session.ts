@@ -2,13 +2,13 @@ import type { LockContext } from '../context';
 import { lockError } from '../errors';
 import type { AcquireRequest } from '../lease/AcquireRequest';
 import { isInsideHeldLock } from '../lease/reentrancy';
+import { LinkedList } from '../LinkedList';
 import type { LockStore, StoreListener } from '../store/LockStore';
 import { Acquisition } from './Acquisition';
 import type { AcquireResult, AcquisitionHost } from './Acquisition';
 import { ActivityTracker } from './ActivityTracker';
 import { SessionLeaseBackend } from './SessionLeaseBackend';
 import type { LeaseBackendHost } from './SessionLeaseBackend';
-import { LinkedList } from './LinkedList';
 import { resume } from './resume';
 import { abortedError, closedError } from './sessionErrors';
 import type { SessionOptions } from './SessionOptions';
@@ -70,10 +70,10 @@ export class Session implements AcquisitionHost, LeaseBackendHost {
 
     acquire(request: AcquireRequest): Promise<AcquireResult> {
         const acquisition = new Acquisition(this, request);
-        const remove = this.#acquisitions.add(acquisition);
+        const entry = this.#acquisitions.add(acquisition);
         this.activity.begin();
         void acquisition.run(() => {
-            remove();
+            entry.remove();
             this.activity.end();
         });
         return acquisition.result;

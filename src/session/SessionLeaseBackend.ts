@@ -1,10 +1,11 @@
 import { isRetryable, toLockError } from '../errors';
 import type { AutoRenewedGrant, LeaseBackend, ReleaseRequest } from '../lease/LeaseBackend';
+import { LinkedList } from '../LinkedList';
+import type { ListEntry } from '../LinkedList';
 import type { LockStore } from '../store/LockStore';
 import type { Telemetry } from '../Telemetry';
 import { monotonicNow, sleep } from '../time';
 import type { ActivityTracker } from './ActivityTracker';
-import { LinkedList } from './LinkedList';
 import { RecentReleases } from './RecentReleases';
 import { closedError } from './sessionErrors';
 import type { SessionOptions } from './SessionOptions';
@@ -90,15 +91,16 @@ export class SessionLeaseBackend implements LeaseBackend {
         }
     }
 
-    trackAutoRenewal(grant: AutoRenewedGrant): () => void {
-        const remove = this.#autoRenewedGrants.add(grant);
-        const lowerGauge = this.telemetry.raiseGauge('lease.held');
+    trackAutoRenewal(grant: AutoRenewedGrant): ListEntry {
+        this.telemetry.adjustGauge('lease.held', 1);
         this.#host.activity.begin();
-        return () => {
-            remove();
-            lowerGauge?.();
-            this.#host.activity.end();
-        };
+        return this.#autoRenewedGrants.add(grant);
+    }
+
+    untrackAutoRenewal(entry: ListEntry): void {
+        entry.remove();
+        this.telemetry.adjustGauge('lease.held', -1);
+        this.#host.activity.end();
     }
 
     /** The server may have restarted or been replaced, so holders must reclaim their locks or learn of the loss. */

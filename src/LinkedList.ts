@@ -1,0 +1,47 @@
+/** A member's place in a {@link LinkedList}. */
+export interface ListEntry {
+    /** Removes the member from its list. Further calls do nothing. */
+    remove(): void;
+}
+
+/** A node of a circular list. A node that is in no list links to itself. */
+class ListNode<T> implements ListEntry {
+    readonly value: T | undefined;
+    previous: ListNode<T> = this;
+    next: ListNode<T> = this;
+
+    constructor(value?: T) {
+        this.value = value;
+    }
+
+    remove(): void {
+        this.previous.next = this.next;
+        this.next.previous = this.previous;
+        this.previous = this.next = this;
+    }
+}
+
+/**
+ * A doubly linked list, for collections whose members come and go with every lock operation.
+ *
+ * A `Set` under such churn keeps its discarded hash tables, and the members in them, alive until the next full garbage
+ * collection. In a benchmark, that more than doubled the time spent collecting garbage.
+ */
+export class LinkedList<T extends object> {
+    readonly #sentinel = new ListNode<T>();
+
+    add(value: T): ListEntry {
+        const node = new ListNode(value);
+        node.previous = this.#sentinel.previous;
+        node.next = this.#sentinel;
+        node.previous.next = node.next.previous = node;
+        return node;
+    }
+
+    /** Returns the members in the order in which they were added. */
+    toArray(): T[] {
+        const values: T[] = [];
+        for (let node = this.#sentinel.next; node.value !== undefined; node = node.next) values.push(node.value);
+        return values;
+    }
+}
