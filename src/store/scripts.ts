@@ -54,6 +54,15 @@ local time = redis.call('time')
 local nowMs = time[1] * 1000 + math.floor(time[2] / 1000)
 local nowMicros = time[1] * 1000000 + time[2]
 
+-- The value of the lock key, or false. It is read once, and every later write goes through setLock.
+local lockValue = redis.call('get', lockKey)
+
+-- Deletes the key if the TTL is not positive.
+local function setLock(value, ttl)
+    lockValue = ttl > 0 and value
+    if lockValue then redis.call('set', lockKey, value, 'px', ttl) else redis.call('del', lockKey) end
+end
+
 -- How many holders may share the lock: nil if it is exclusive, 0 if there is no limit.
 local function sharedLimitOf(holder)
     return tonumber(string.match(holder, '^[^;+]*%+(%d+)') or '')
@@ -63,24 +72,27 @@ local function clientIdOf(holder)
     return string.match(holder, '^([^;]*):') or ''
 end
 
--- The value of the lock key, truncated because it may be application data of any size.
-local function lockValue()
-    return string.sub(redis.call('get', lockKey) or '', 1, ${MAX_HOLDER_ID_BYTES})
+-- The value may be application data of any size.
+local function truncatedLockValue()
+    return string.sub(lockValue or '', 1, ${MAX_HOLDER_ID_BYTES})
 end
 
 -- How much longer the holder holds the lock or its reservation, in ms. Not positive if it holds neither.
 local function remainingTtl(holder)
-    local value = redis.call('get', lockKey)
-    if value == SHARED_VALUE then return (redis.call('zscore', holdersKey, holder) or 0) - nowMs end
+    if lockValue == SHARED_VALUE then return (redis.call('zscore', holdersKey, holder) or 0) - nowMs end
     -- PTTL is -1 for a foreign lock without an expiry, which counts as held.
-    return value == holder and math.abs(redis.call('pttl', lockKey)) or 0
+    return lockValue == holder and math.abs(redis.call('pttl', lockKey)) or 0
+end
+
+local function isHeldExclusively()
+    return lockValue and lockValue ~= SHARED_VALUE
 end
 
 -- Also removes expired shared holders, which must not be counted.
 local function canGrant(holder)
-    local value, permits = redis.call('get', lockKey), sharedLimitOf(holder)
-    if not value then return true end
-    if not permits or value ~= SHARED_VALUE then return false end
+    if not lockValue then return true end
+    local permits = lockValue == SHARED_VALUE and sharedLimitOf(holder)
+    if not permits then return false end
     redis.call('zremrangebyscore', holdersKey, 0, nowMs)
     -- An empty set under a shared lock key was deleted or evicted, so the number of holders is unknown.
     local holders = redis.call('zcard', holdersKey)
@@ -90,13 +102,12 @@ end
 -- Makes a shared lock expire together with its longest lease.
 local function syncSharedTtl()
     local lastExpiry = tonumber(redis.call('zrange', holdersKey, -1, -1, 'withscores')[2] or 0)
-    if lastExpiry <= nowMs then return redis.call('del', lockKey, holdersKey) end
-    redis.call('set', lockKey, SHARED_VALUE, 'px', lastExpiry - nowMs)
+    setLock(SHARED_VALUE, lastExpiry - nowMs)
     redis.call('pexpire', holdersKey, lastExpiry - nowMs)
 end
 
 local function grant(holder, ttl)
-    if not sharedLimitOf(holder) then return redis.call('set', lockKey, holder, 'px', ttl) end
+    if not sharedLimitOf(holder) then return setLock(holder, ttl) end
     redis.call('zadd', holdersKey, nowMs + ttl, holder)
     syncSharedTtl()
 end
@@ -131,8 +142,9 @@ end
 -- Reserves the lock for up to 'limit' waiters in queue order, dropping dead ones. The requester, if any, is the
 -- waiter that runs this script, and needs no notification.
 local function reserveForNextWaiters(limit, requester)
+    if isHeldExclusively() then return end
     evictUnresponsiveClients(requester)
-    while limit > 0 do
+    while limit > 0 and not isHeldExclusively() do
         local waiter = firstWaiter()
         if not waiter then return end
         local isGrantable = canGrant(waiter)
@@ -188,7 +200,8 @@ local function contended()
     -- A semaphore has a permit as soon as its first lease expires.
     local firstExpiry = (sharedLimitOf(holder) or 0) > 0 and redis.call('zrange', holdersKey, 0, 0, 'withscores')[2]
     local expiresIn = firstExpiry and math.max(firstExpiry - nowMs, 0) or redis.call('pttl', lockKey)
-    return { 'contended', ticket or 0, redis.call('zrank', queueKey, holder) or 0, expiresIn, lockValue() }
+    local position = ticket and redis.call('zrank', queueKey, holder) or 0
+    return { 'contended', ticket or 0, position, expiresIn, truncatedLockValue() }
 end
 
 local remaining = remainingTtl(holder)
@@ -313,8 +326,7 @@ if wasHeld and wasShared and sharedLimitOf(holder) then
     if retainFor > 0 then redis.call('zadd', holdersKey, nowMs + retainFor, holder) end
     syncSharedTtl()
 elseif wasHeld then
-    -- An expiry of 0 deletes the key.
-    redis.call('pexpire', lockKey, retainFor)
+    setLock(holder, retainFor)
     -- A retained key keeps its value, so record that the lock was released and can no longer be resumed.
     if retainFor > 0 and string.find(holder, ';owner=', 1, true) then
         redis.call('zadd', holdersKey, nowMs + retainFor, holder)
@@ -342,7 +354,7 @@ export type InspectReply = [expiresIn: number, waiters: number, holderIds: strin
 /** Reads the state of a lock. Takes no arguments. Reply: an {@link InspectReply}. */
 export const INSPECT = defineScript(`
 ${HELPERS}
-local expiresIn, value = redis.call('pttl', lockKey), lockValue()
+local expiresIn, value = redis.call('pttl', lockKey), truncatedLockValue()
 local holders = expiresIn == -2 and {} or { value }
 if value == SHARED_VALUE then holders = redis.call('zrangebyscore', holdersKey, nowMs + 1, '+inf') end
 return { expiresIn, redis.call('zcard', queueKey), holders }

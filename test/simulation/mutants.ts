@@ -26,7 +26,7 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
         appliesTo: standalone,
     },
     'release-ignores-min-hold-time': {
-        edits: [["redis.call('pexpire', lockKey, retainFor)", "redis.call('del', lockKey)"]],
+        edits: [['setLock(holder, retainFor)', 'setLock(holder, 0)']],
         appliesTo: faultFree,
     },
     'handoff-without-reservation': {
