@@ -33,6 +33,7 @@ export class Session implements AcquisitionHost, LeaseBackendHost {
     readonly leaseBackend: SessionLeaseBackend;
     readonly #options: SessionOptions;
     readonly #acquisitions = new LinkedList<Acquisition>();
+    readonly #storeListener = this.#createStoreListener();
     #state: SessionState = { status: 'closed' };
     #temporarySession: Session | undefined;
 
@@ -123,7 +124,7 @@ export class Session implements AcquisitionHost, LeaseBackendHost {
         if (state.status === 'opening') {
             this.#state = { status: 'closed' };
             state.cancel(closedError());
-            state.store?.close();
+            state.store?.close(this.#storeListener);
         } else if (state.status === 'open') {
             this.#state = { status: 'draining', store: state.store, drained: this.#drain(state.store) };
             // In this order, so that a call nested in a lease that the close releases is cancelled too.
@@ -139,10 +140,10 @@ export class Session implements AcquisitionHost, LeaseBackendHost {
         if (this.#state !== opening || opening.status !== 'opening') throw closedError();
         opening.store = store;
         try {
-            await store.open(this.#createStoreListener());
+            await store.open(this.#storeListener);
             if (this.#state !== opening) throw closedError();
         } catch (error) {
-            store.close();
+            store.close(this.#storeListener);
             throw error;
         }
         this.#state = { status: 'open', store };
@@ -150,17 +151,16 @@ export class Session implements AcquisitionHost, LeaseBackendHost {
     }
 
     #createStoreListener(): StoreListener {
-        const { telemetry } = this.#options;
         // A session opens despite the outage of one Redlock node. If it fails to open, that error is the only report.
         const reportIfOpened = (report: () => void): void => void this.opened.then(report, () => undefined);
         return {
             onNotification: (holderId) => this.waiters.notify(holderId),
             onConnectionLost: (address, cause) => {
-                reportIfOpened(() => telemetry.connectionLost(address, cause));
+                reportIfOpened(() => this.#options.telemetry.connectionLost(address, cause));
                 this.leaseBackend.renewAll();
             },
             onConnectionRestored: (address, downtimeMs) => {
-                reportIfOpened(() => telemetry.connectionRestored(address, downtimeMs));
+                reportIfOpened(() => this.#options.telemetry.connectionRestored(address, downtimeMs));
                 this.leaseBackend.repeatRecentReleases();
                 this.leaseBackend.renewAll();
             },
@@ -173,7 +173,7 @@ export class Session implements AcquisitionHost, LeaseBackendHost {
         this.leaseBackend.onSessionClosing();
         this.#state = { status: 'closed' };
         this.#cancelCallsNotAdmitted();
-        store.close();
+        store.close(this.#storeListener);
     }
 
     #cancelCallsNotAdmitted(): void {

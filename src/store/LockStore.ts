@@ -28,7 +28,8 @@ export interface LockStore {
     /** Connects. After a failure, the store keeps reconnecting until it is closed. */
     open(listener: StoreListener): Promise<void>;
 
-    close(): void;
+    /** @param listener the one that was passed to `open`, because several sessions can share a memory store */
+    close(listener?: StoreListener): void;
 
     /** Subscribes to the notifications for a client's waiters. Resolves after the first attempt, even if it failed. */
     subscribe(clientId: string): Promise<void>;

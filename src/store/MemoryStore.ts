@@ -4,6 +4,9 @@ import { permitsOf } from './holderId';
 import { NEW_TICKET, RESERVATION_TTL_MS } from './LockStore';
 import type { AcquireReply, StoredLock, StoreListener } from './LockStore';
 
+/** Unused keys are removed whenever the number of keys has doubled, but not below this number. */
+const MIN_SWEEP_THRESHOLD = 1000;
+
 interface MemoryLock {
     /** When each holder's lease or reservation expires, on the monotonic clock. */
     readonly expiries: Map<string, number>;
@@ -11,8 +14,8 @@ interface MemoryLock {
     readonly reserved: Set<string>;
     /** The holders that have released the lock, and whose key is retained for `minHoldTime`. */
     readonly retained: Set<string>;
-    /** The ticket of each waiter. */
-    readonly queue: Map<string, number>;
+    /** The ticket of each waiter, in ascending order. */
+    queue: Map<string, number>;
 }
 
 /**
@@ -37,6 +40,7 @@ export class MemoryStore {
     readonly #locks = new Map<string, MemoryLock>();
     readonly #listeners = new Set<StoreListener>();
     #lastTimestamp = 0;
+    #sweepThreshold = MIN_SWEEP_THRESHOLD;
 
     /** @internal */
     async open(listener: StoreListener): Promise<void> {
@@ -44,7 +48,9 @@ export class MemoryStore {
     }
 
     /** @internal */
-    close(): void {}
+    close(listener?: StoreListener): void {
+        if (listener !== undefined) this.#listeners.delete(listener);
+    }
 
     /** @internal */
     async subscribe(): Promise<void> {}
@@ -56,7 +62,7 @@ export class MemoryStore {
     async acquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply> {
         const lock = this.#lockFor(key);
         if (!lock.expiries.has(holderId)) {
-            lock.queue.set(holderId, ticket === undefined || ticket === NEW_TICKET ? this.#nextTimestamp() : ticket);
+            if (!lock.queue.has(holderId)) this.#enqueue(lock, holderId, ticket ?? NEW_TICKET);
             this.#reserveForNextWaiters(lock, holderId);
         }
         if (lock.expiries.has(holderId)) {
@@ -107,7 +113,7 @@ export class MemoryStore {
             lock.retained.add(holderId);
         }
         this.#reserveForNextWaiters(lock);
-        const [nextWaiter] = waitersInOrder(lock);
+        const [nextWaiter] = lock.queue.keys();
         // The lock may now expire sooner than this waiter expects.
         if (nextWaiter !== undefined) this.#notify(nextWaiter);
         else if (lock.expiries.size === 0) this.#locks.delete(key);
@@ -129,6 +135,7 @@ export class MemoryStore {
 
     /** Returns the state of a key, without its expired holders. */
     #lockFor(key: string): MemoryLock {
+        if (this.#locks.size > this.#sweepThreshold) this.#removeUnusedKeys();
         const lock: MemoryLock = this.#locks.get(key) ?? {
             expiries: new Map(),
             reserved: new Set(),
@@ -136,18 +143,27 @@ export class MemoryStore {
             queue: new Map(),
         };
         this.#locks.set(key, lock);
-        for (const [holderId, expiry] of lock.expiries) {
-            if (expiry > monotonicNow()) continue;
-            lock.expiries.delete(holderId);
-            lock.reserved.delete(holderId);
-            lock.retained.delete(holderId);
-        }
+        removeExpiredHolders(lock);
         return lock;
+    }
+
+    #removeUnusedKeys(): void {
+        for (const [key, lock] of this.#locks) {
+            removeExpiredHolders(lock);
+            if (lock.expiries.size === 0 && lock.queue.size === 0) this.#locks.delete(key);
+        }
+        this.#sweepThreshold = Math.max(MIN_SWEEP_THRESHOLD, 2 * this.#locks.size);
+    }
+
+    #enqueue(lock: MemoryLock, holderId: string, ticket: number): void {
+        lock.queue.set(holderId, ticket === NEW_TICKET ? this.#nextTimestamp() : ticket);
+        // A waiter that has missed its reservation returns to its position.
+        if (ticket !== NEW_TICKET) lock.queue = new Map([...lock.queue].sort(([, a], [, b]) => a - b));
     }
 
     /** @param requester the waiter whose request is being served, which needs no notification */
     #reserveForNextWaiters(lock: MemoryLock, requester?: string): void {
-        for (const waiter of waitersInOrder(lock)) {
+        for (const waiter of lock.queue.keys()) {
             if (!canGrant(lock, waiter)) return;
             lock.queue.delete(waiter);
             lock.reserved.add(waiter);
@@ -167,6 +183,16 @@ export class MemoryStore {
     }
 }
 
+function removeExpiredHolders({ expiries, reserved, retained }: MemoryLock): void {
+    const now = monotonicNow();
+    for (const [holderId, expiry] of expiries) {
+        if (expiry > now) continue;
+        expiries.delete(holderId);
+        reserved.delete(holderId);
+        retained.delete(holderId);
+    }
+}
+
 function canGrant({ expiries }: MemoryLock, holderId: string): boolean {
     const [currentHolder] = expiries.keys();
     return currentHolder === undefined || (permitsOf(currentHolder) > 1 && expiries.size < permitsOf(holderId));
@@ -174,10 +200,6 @@ function canGrant({ expiries }: MemoryLock, holderId: string): boolean {
 
 function extend({ expiries }: MemoryLock, holderId: string, ttl: number): void {
     expiries.set(holderId, Math.max(expiries.get(holderId) ?? 0, monotonicNow() + ttl));
-}
-
-function waitersInOrder({ queue }: MemoryLock): string[] {
-    return [...queue].sort(([, ticket], [, otherTicket]) => ticket - otherTicket).map(([holderId]) => holderId);
 }
 
 function remainingUntil(expiry: number): number {

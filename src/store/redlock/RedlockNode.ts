@@ -7,7 +7,9 @@ const RELEASE_RETRY_DELAY_MS = 200;
 /** One of the independent Redis servers of a Redlock, and what this client has learned about it. */
 export class RedlockNode {
     readonly store: LockStore;
-    /** Whether the node can coordinate the wait queue: its last request did not fail with a transient error. */
+    /** Whether a request has failed with a transient error, and no acquire request has been answered since. */
+    isFailing = false;
+    /** Whether the node can coordinate the wait queue: it is not failing, or is being given another chance. */
     canCoordinate = true;
     /** For how long a failed release is retried. */
     readonly #releaseRetryBudget: number;
@@ -26,6 +28,7 @@ export class RedlockNode {
         this.#pendingAcquires.set(id, request);
         try {
             const reply = await request;
+            this.isFailing = false;
             this.canCoordinate = true;
             if (reply.status === 'granted') this.#observeClock(reply.fencingToken);
             return reply;
@@ -39,7 +42,8 @@ export class RedlockNode {
 
     /** Releases the key. After a transient error, retries in the background, or the key would block this node's vote. */
     release(key: string, holderId: string, retainFor: number): Promise<boolean> {
-        const retryUntil = this.canCoordinate ? monotonicNow() + this.#releaseRetryBudget : 0;
+        // Only the first failure starts retries. Otherwise they would pile up throughout a long outage.
+        const retryUntil = this.isFailing ? 0 : monotonicNow() + this.#releaseRetryBudget;
         return this.#release(key, holderId, retainFor, retryUntil);
     }
 
@@ -74,7 +78,8 @@ export class RedlockNode {
 
     /** A node with a permanent error stays eligible, so that callers see that error. */
     #recordFailure(error: unknown): void {
-        this.canCoordinate = !isRetryable(error);
+        this.isFailing = isRetryable(error);
+        this.canCoordinate = !this.isFailing;
     }
 
     /** A fencing token is a reading of the node's clock in µs, taken at some time before now. */

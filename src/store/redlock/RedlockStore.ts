@@ -67,8 +67,8 @@ export class RedlockStore implements LockStore {
         await waitAtMost(Promise.all(permanentErrors), MINORITY_OPEN_TIMEOUT_MS);
     }
 
-    close(): void {
-        for (const { store } of this.#nodes) store.close();
+    close(listener?: StoreListener): void {
+        for (const { store } of this.#nodes) store.close(listener);
     }
 
     subscribe(clientId: string): Promise<void> {
@@ -145,7 +145,7 @@ export class RedlockStore implements LockStore {
         const deadline = monotonicNow() + SPLIT_VOTE_TIMEOUT_MS;
         for (let retries = 0; ; retries++) {
             const coordinator = this.#selectCoordinator();
-            const votes = await collectVotes(this.#nodes, { send, isYes: isGranted, requiredNode: coordinator });
+            const votes = await this.#collectAcquireVotes(send, coordinator);
             const isOutvotedByCoordinator = votes.get(coordinator)?.kind === 'no';
             if (!isOutvotedByCoordinator && countVotes(votes, 'yes') >= this.#quorum) {
                 return this.#grant(key, holderId, ttl, votes);
@@ -173,7 +173,7 @@ export class RedlockStore implements LockStore {
         }
         const send = async (node: RedlockNode): Promise<AcquireReply> =>
             node === coordinator ? coordinatorReply : node.acquire(key, holderId, ttl, PRIORITY_TICKET);
-        const votes = await collectVotes(this.#nodes, { send, isYes: isGranted, requiredNode: coordinator });
+        const votes = await this.#collectAcquireVotes(send, coordinator);
         if (countVotes(votes, 'yes') >= this.#quorum) return this.#grant(key, holderId, ttl, votes);
         const contended = this.#contendedOrThrow(votes);
         return {
@@ -181,6 +181,19 @@ export class RedlockStore implements LockStore {
             ticket: PRIORITY_TICKET,
             retryIn: Math.min(contended.retryIn, PRIORITY_POLL_INTERVAL_MS),
         };
+    }
+
+    /** A handoff often splits the vote for a moment. With a node down, waiting for its vote would stall every grant. */
+    #collectAcquireVotes(
+        send: (node: RedlockNode) => Promise<AcquireReply>,
+        coordinator: RedlockNode,
+    ): Promise<AcquireVotes> {
+        return collectVotes(this.#nodes, {
+            send,
+            isYes: isGranted,
+            requiredNode: coordinator,
+            isFailing: (node) => node.isFailing,
+        });
     }
 
     #grant(key: string, holderId: string, ttl: number, votes: AcquireVotes): Granted {

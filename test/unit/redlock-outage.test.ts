@@ -1,0 +1,73 @@
+import { setImmediate as nextIteration } from 'node:timers/promises';
+import { assert } from 'chai';
+import { lockError } from '../../src/errors';
+import { NEW_TICKET } from '../../src/store/LockStore';
+import { MemoryStore } from '../../src/store/MemoryStore';
+import { RedlockStore } from '../../src/store/redlock/RedlockStore';
+import { assertRejects } from '../support/assertRejects';
+import { realTime, stubTime } from '../support/stubTime';
+
+const LONG_MS = 3_600_000;
+
+const refuseConnection = (): Promise<never> => Promise.reject(lockError('CONNECTION_FAILED', 'The node is down.'));
+/** A memory store replies within one iteration of the event loop. */
+const afterOtherReplies = (): Promise<void> => nextIteration().then(nextIteration);
+const neverReply = (): Promise<never> => new Promise(() => undefined);
+
+suite('Redlock during an outage', () => {
+    let nodes: [MemoryStore, MemoryStore, MemoryStore];
+    let store: RedlockStore;
+
+    setup(() => {
+        nodes = [new MemoryStore(), new MemoryStore(), new MemoryStore()];
+        store = new RedlockStore(nodes, LONG_MS);
+    });
+
+    suite('when the third node has failed and the other two disagree', () => {
+        setup(async () => {
+            await nodes[1].acquire('key', 'previous holder', LONG_MS);
+            nodes[2].acquire = refuseConnection;
+            await store.acquire('another key', 'another holder', LONG_MS);
+            await nextIteration();
+        });
+
+        test('a waiter does not wait for its vote', async () => {
+            nodes[2].acquire = neverReply;
+            assert.propertyVal(await store.acquire('key', 'holder', LONG_MS, NEW_TICKET), 'status', 'contended');
+        });
+
+        test('a try wins without its vote once the previous holder has released', async () => {
+            nodes[2].acquire = neverReply;
+            const reply = store.acquire('key', 'holder', LONG_MS);
+            await nodes[1].release('key', 'previous holder', 0);
+            assert.propertyVal(await reply, 'status', 'granted');
+        });
+
+        test('its vote breaks the tie after it has recovered', async () => {
+            const recovered = new MemoryStore();
+            nodes[2].acquire = async (...args) => {
+                await afterOtherReplies();
+                return recovered.acquire(...args);
+            };
+            assert.propertyVal(await store.acquire('key', 'holder', LONG_MS), 'status', 'granted');
+        });
+    });
+
+    test('a try fails with NO_QUORUM rather than report a lock that only one reachable node has', async () => {
+        await nodes[0].acquire('key', 'previous holder', LONG_MS);
+        nodes[1].acquire = nodes[2].acquire = () => afterOtherReplies().then(refuseConnection);
+        await assertRejects(store.acquire('key', 'first', LONG_MS), 'NO_QUORUM');
+        await assertRejects(store.acquire('key', 'second', LONG_MS), 'NO_QUORUM');
+    });
+
+    test('repeating a release while all nodes are down starts only one series of retries per node', async () => {
+        let retries = 0;
+        stubTime({ startTimer: (_delay, action) => (retries++, realTime.startTimer(LONG_MS, action)) });
+        for (const node of nodes) node.release = refuseConnection;
+        for (let round = 0; round < 10; round++) {
+            await assertRejects(store.release('key', 'holder', 0), 'NO_QUORUM');
+            await nextIteration();
+        }
+        assert.strictEqual(retries, nodes.length);
+    });
+});
