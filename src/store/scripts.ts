@@ -3,7 +3,8 @@
  *
  *   KEYS[1]  lockKey     A string with an expiry, as `SET NX PX` would write it. Its value is the holder id, or
  *                        SHARED_VALUE for a shared lock or semaphore.
- *   KEYS[2]  queueKey    The wait queue: a sorted set of holder ids. A positive score is a ticket (server time in µs).
+ *   KEYS[2]  queueKey    The wait queue: a sorted set of holder ids. A positive score is a ticket (server time in µs),
+ *                        plus SILENT_MARK while the waiter has not polled since the last sweep.
  *                        A negative score marks a reservation, and is its negated expiry time in ms.
  *   KEYS[3]  holdersKey  The holders of a shared lock or semaphore: a sorted set scored by expiry time in ms. It
  *                        also lists an exclusive holder with an owner whose lock is released but retained.
@@ -14,7 +15,7 @@
  *   such as ZREM, after which it allows the others. Only a new lock may be refused.
  * - Pass large numbers to commands as numbers. Concatenating them to a string loses digits.
  * - A successful acquire, transfer or renewal must always write, or a following WAIT has nothing to wait for.
- * - Only the eviction of unresponsive clients may scan the queue.
+ * - Only the eviction of unresponsive clients may scan the whole queue.
  */
 import { defineScript } from '../connect/scripting/Script';
 import { RESERVED_MARKER } from '../keys';
@@ -45,7 +46,6 @@ const HELPERS = `
 local lockKey, queueKey, holdersKey = KEYS[1], KEYS[2], KEYS[3]
 local SHARED_VALUE = '${SHARED_VALUE}'
 local RESERVATION_TTL_MS = ${RESERVATION_TTL_MS}
-local QUEUE_TTL_MS = 60000
 -- Bounds the work of one script. Each claimed reservation makes another, so all eligible waiters are admitted.
 local RESERVATION_BATCH = 64
 
@@ -128,14 +128,17 @@ local function notify(waiter)
 end
 
 -- A client that let a reservation expire is dead or paused, so all its waiters leave the queue, in a single pass.
--- If it is alive, their tickets restore their positions when they next poll.
+-- They are notified, so that a client that resumes restores their positions without waiting for their next polls.
 local function evictUnresponsiveClients(requester)
     local expired = redis.call('zrangebyscore', queueKey, -nowMs, 0)
     if #expired == 0 then return end
     local unresponsive = {}
     for _, waiter in ipairs(expired) do unresponsive[clientIdOf(waiter)] = true end
     for _, waiter in ipairs(redis.call('zrange', queueKey, 0, -1)) do
-        if waiter ~= requester and unresponsive[clientIdOf(waiter)] then redis.call('zrem', queueKey, waiter) end
+        if waiter ~= requester and unresponsive[clientIdOf(waiter)] then
+            redis.call('zrem', queueKey, waiter)
+            notify(waiter)
+        end
     end
 end
 
@@ -196,6 +199,29 @@ ${HELPERS}
 local holder, ttl, ticket = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3] or '')
 local willWait = ticket ~= nil
 
+-- Several times the longest poll interval.
+local SWEEP_INTERVAL_MS = 30000
+local SWEEP_LIMIT = 1000
+-- Tickets are integers, so adding this does not change their order.
+local SILENT_MARK = 0.5
+
+-- Removes waiters that have stopped polling, which would otherwise pile up for as long as the lock is held. Each sweep
+-- marks the front of the queue, a poll clears the mark, and the next sweep removes the waiters that still have it.
+-- The queue's own expiry serves as the timer.
+local function sweepQueueIfDue()
+    if redis.call('pttl', queueKey) > SWEEP_INTERVAL_MS then return end
+    redis.call('pexpire', queueKey, 2 * SWEEP_INTERVAL_MS)
+    local entries = redis.call('zrange', queueKey, 0, SWEEP_LIMIT - 1, 'withscores')
+    for index = 1, #entries, 2 do
+        local waiter, score = entries[index], tonumber(entries[index + 1])
+        if score % 1 == SILENT_MARK then
+            redis.call('zrem', queueKey, waiter)
+        elseif score > 0 and waiter ~= holder then
+            redis.call('zadd', queueKey, score + SILENT_MARK, waiter)
+        end
+    end
+end
+
 local function contended()
     -- A semaphore has a permit as soon as its first lease expires.
     local firstExpiry = (sharedLimitOf(holder) or 0) > 0 and redis.call('zrange', holdersKey, 0, 0, 'withscores')[2]
@@ -211,7 +237,7 @@ if remaining <= 0 then
     if not willWait or ticket == ${NEW_TICKET} then ticket = nowMicros end
     redis.call('zrem', queueKey, holder)
     redis.call('zadd', queueKey, ticket, holder)
-    redis.call('pexpire', queueKey, QUEUE_TTL_MS)
+    sweepQueueIfDue()
     reserveForNextWaiters(RESERVATION_BATCH, holder)
     remaining = remainingTtl(holder)
 end

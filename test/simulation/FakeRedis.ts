@@ -128,9 +128,9 @@ export class FakeRedis {
             const rank = this.#membersByScore(key).findIndex(([candidate]) => candidate === member);
             return rank < 0 ? null : rank;
         },
-        zrange: (key = '', from = '', _to = '-1', withScores = '') =>
+        zrange: (key = '', from = '', to = '-1', withScores = '') =>
             this.#membersByScore(key)
-                .slice(Number(from))
+                .slice(Number(from), Number(to) + 1 || undefined)
                 .flatMap(([member, score]) => (withScores === '' ? [member] : [member, String(score)])),
         zrangebyscore: (key = '', min = '', max = '', _limit = '', _offset = '0', count = 'Infinity') => {
             const end = max === '+inf' ? Infinity : Number(max);

@@ -43,9 +43,7 @@ export function runScript(call: Call, source: string, keys: string[], args: stri
 
 /** Implements `redis.call`. */
 function redisCall(): number {
-    const [name = '', ...args] = Array.from({ length: lua.lua_gettop(L) }, pop)
-        .toReversed()
-        .map(String);
+    const [name = '', ...args] = Array.from({ length: lua.lua_gettop(L) }, popArgument).toReversed();
     try {
         push(redis(name, ...args));
         return 1;
@@ -53,6 +51,13 @@ function redisCall(): number {
         push((error as Error).message);
         return lua.lua_error(L);
     }
+}
+
+/** Pops an argument of a command. Unlike in a reply, a number keeps its fraction. */
+function popArgument(): string {
+    const number = lua.lua_type(L, -1) === lua.LUA_TNUMBER ? lua.lua_tonumber(L, -1) : undefined;
+    const value = pop();
+    return String(number ?? value);
 }
 
 /** Pushes a value. Numbers become doubles, as in Redis, because Fengari's integers have only 32 bits. */
