@@ -69,6 +69,10 @@ export class Grant implements WatchdogTarget, AutoRenewedGrant {
         return this.#heldKeys.keys;
     }
 
+    get isMultiKey(): boolean {
+        return this.#heldKeys.isMultiKey;
+    }
+
     /** Why the holders were asked to stop, although the grant is still held. */
     get interruption(): Error | undefined {
         return this.#state.status === 'held' ? this.#state.interruption : undefined;

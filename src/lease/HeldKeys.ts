@@ -46,6 +46,10 @@ export class HeldKeys implements LockTerms {
         return this.#firstKey === undefined ? [] : [this.#firstKey, ...(this.#otherKeys?.keys() ?? [])];
     }
 
+    get isMultiKey(): boolean {
+        return this.#otherKeys !== undefined;
+    }
+
     /** Returns undefined unless the key has been granted. */
     fencingTokenFor(key: string): number | undefined {
         return key === this.#firstKey ? this.#firstFencingToken : this.#otherKeys?.get(key);
@@ -106,8 +110,7 @@ export class HeldKeys implements LockTerms {
     release(): Promise<boolean> {
         const request = this.#beginRelease(this.#minHoldUntil);
         // Most locks have one key, for which Promise.all is a measurable cost.
-        const onlyKey = this.#otherKeys === undefined ? this.#firstKey : undefined;
-        if (onlyKey !== undefined) return this.backend.release(onlyKey, request);
+        if (!this.isMultiKey && this.#firstKey !== undefined) return this.backend.release(this.#firstKey, request);
         const releases = this.keys.map((key) => this.backend.release(key, request));
         return Promise.all(releases).then((results) => !results.includes(false));
     }

@@ -16,6 +16,14 @@ import type { AcquireRequest } from './AcquireRequest';
 import type { Grant } from './Grant';
 import { LeaseHandle } from './LeaseHandle';
 
+/**
+ * Extending a multi-key lock renews all of its keys, so re-entering it once per key would be quadratic. A nested call
+ * therefore accepts this fraction of its TTL, which a recent or concurrent extension provides.
+ */
+const MULTI_KEY_TTL_FRACTION = 0.9;
+
+const multiKeyExtensions = new WeakMap<Grant, Promise<void>>();
+
 /** Whether a call with this context runs inside any lock that the client still holds. */
 export function isInsideHeldLock(context: LockContext, clientId: string): boolean {
     return findInContext(context, clientId, ({ grant }) => grant.isHeld()) !== undefined;
@@ -48,15 +56,27 @@ export async function reenter(grant: Grant, request: AcquireRequest): Promise<Le
     const isTtlMaintained = autoRenew && grant.isAutoRenewed() && ttl <= grant.terms.ttl;
     const lease = new LeaseHandle(grant, { ...request, ttl, autoRenew });
     grant.holdForAtLeast(request.minHoldTime);
-    const requiredValidity = Math.max(isTtlMaintained ? 0 : ttl, request.minHoldTime);
+    const acceptedTtl = grant.isMultiKey ? ttl * MULTI_KEY_TTL_FRACTION : ttl;
+    const requiredValidity = Math.max(isTtlMaintained ? 0 : acceptedTtl, request.minHoldTime);
     if (grant.remaining() >= requiredValidity) return lease;
     try {
-        await grant.renew(ttl);
+        await (grant.isMultiKey ? extendMultiKey(grant, ttl, requiredValidity) : grant.renew(ttl));
         return lease;
     } catch (error) {
         lease.release().catch(() => false);
         throw error;
     }
+}
+
+async function extendMultiKey(grant: Grant, ttl: number, requiredValidity: number): Promise<void> {
+    const concurrentExtension = multiKeyExtensions.get(grant);
+    if (concurrentExtension !== undefined) {
+        await concurrentExtension;
+        if (grant.remaining() >= requiredValidity) return;
+    }
+    const extension = grant.renew(ttl).finally(() => multiKeyExtensions.delete(grant));
+    multiKeyExtensions.set(grant, extension);
+    await extension;
 }
 
 function validateReentry(grant: Grant, request: AcquireRequest): void {

@@ -5,7 +5,7 @@ import { formatKeys } from '../keys';
 import type { AcquireRequest } from '../lease/AcquireRequest';
 import type { LeaseHandle } from '../lease/LeaseHandle';
 import { findEnclosingGrant } from '../lease/reentrancy';
-import { allowManyListeners } from '../lease/signals';
+import { onAbort } from '../lease/signals';
 import type { Telemetry } from '../Telemetry';
 import { sleep } from '../time';
 import { toCallerError } from './callerErrors';
@@ -73,9 +73,7 @@ export class LeaderElection implements Election {
     async #run(): Promise<void> {
         const { context, keys, signal } = this.#request;
         if (signal?.aborted) return;
-        const resign = (): void => void this.resign();
-        if (signal !== undefined) allowManyListeners(signal);
-        signal?.addEventListener('abort', resign);
+        const stopObservingSignal = signal && onAbort(signal, () => void this.resign());
         try {
             for (let lease = await this.#campaign(); lease !== undefined; lease = await this.#campaign()) {
                 const outcome = await this.#serveTerm(lease);
@@ -87,7 +85,7 @@ export class LeaderElection implements Election {
             this.#telemetry.reportError(context, error, 'The election for %s failed permanently', formatKeys(keys));
             throw error;
         } finally {
-            signal?.removeEventListener('abort', resign);
+            stopObservingSignal?.();
         }
     }
 

@@ -120,7 +120,10 @@ export class ToolkitLeaseRegistry {
             }
             const [key, holds] = entry;
             // The hold just before a live one is kept, so that its late release cannot free that lock.
-            this.#retain(key, holds, ({ lease }, index) => lease.isHeld() || holds[index + 1]?.lease.isHeld() === true);
+            const isNeeded = (index: number): boolean =>
+                holds.slice(index, index + 2).some(({ lease }) => lease.isHeld());
+            // Holds expire oldest first, so there is no need to scan the many nested holds that a live lock can have.
+            if (!isNeeded(0)) this.#retain(key, holds, (_hold, index) => isNeeded(index));
         }
     }
 

@@ -4,6 +4,9 @@ import { parseHolderId } from '../store/holderId';
 import type { LockStore } from '../store/LockStore';
 import type { ForeignHolder, LockHolder, LockInfo } from './LockInfo';
 
+/** Unbounded, a large listing would block the event loop and delay the client's own renewals. */
+const INSPECT_BATCH_SIZE = 1000;
+
 export async function inspectLock(store: LockStore, key: string): Promise<LockInfo> {
     const { holderIds, expiresIn, waiters } = await store.inspect(key);
     return { key, holders: holderIds.map(describeHolder), expiresIn, waiters };
@@ -11,7 +14,11 @@ export async function inspectLock(store: LockStore, key: string): Promise<LockIn
 
 export async function listLocks(store: LockStore, pattern: string): Promise<LockInfo[]> {
     const keys = await store.list(pattern);
-    const locks = await Promise.all(keys.map((key) => inspectLock(store, key)));
+    const locks: LockInfo[] = [];
+    for (let start = 0; start < keys.length; start += INSPECT_BATCH_SIZE) {
+        const batch = keys.slice(start, start + INSPECT_BATCH_SIZE);
+        locks.push(...(await Promise.all(batch.map((key) => inspectLock(store, key)))));
+    }
     return locks.filter(({ holders }) => holders.some((holder) => !holder.foreign));
 }
 

@@ -1,5 +1,5 @@
 import type { AcquireRequest } from '../lease/AcquireRequest';
-import { allowManyListeners } from '../lease/signals';
+import { onAbort } from '../lease/signals';
 import { POLL_INTERVAL_MS } from '../store/LockStore';
 import { MAX_TIMER_DELAY_MS, monotonicNow, startTimer, stopTimer } from '../time';
 
@@ -18,7 +18,7 @@ export class Waiter {
     readonly #request: AcquireRequest;
     readonly #listener: WaiterListener;
     readonly #startedAt = monotonicNow();
-    readonly #abortListener: (() => void) | undefined;
+    readonly #stopObservingSignal: (() => void) | undefined;
     #isDone: boolean;
     #timeoutTimer: NodeJS.Timeout | undefined;
     #sleep: { readonly delay: number; readonly wake: () => void; timer: NodeJS.Timeout } | undefined;
@@ -32,11 +32,7 @@ export class Waiter {
         this.#listener = listener;
         // With a timeout of 0 the call never waits, and only the store's own timeouts apply.
         this.#isDone = timeout === 0;
-        if (signal !== undefined) {
-            this.#abortListener = () => listener.onAborted();
-            allowManyListeners(signal);
-            signal.addEventListener('abort', this.#abortListener);
-        }
+        if (signal !== undefined) this.#stopObservingSignal = onAbort(signal, () => listener.onAborted());
     }
 
     /** Whether the call must stop waiting. */
@@ -90,7 +86,7 @@ export class Waiter {
     dispose(): void {
         this.#finish();
         stopTimer(this.#timeoutTimer);
-        if (this.#abortListener) this.#request.signal?.removeEventListener('abort', this.#abortListener);
+        this.#stopObservingSignal?.();
     }
 
     #finish(): void {

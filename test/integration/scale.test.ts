@@ -2,19 +2,21 @@
  * The cost of large workloads, in scripts, commands and round trips. Timings belong in the benchmark. The cost of a cold
  * script cache is covered by the connection contract.
  */
+import { getEventListeners } from 'node:events';
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
 import type { Lease, RedisLock } from '../../src';
-import type { Script } from '../../src/connect/scripting/Script';
 import { ToolkitLeaseRegistry } from '../../src/lock/ToolkitLeaseRegistry';
-import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
-import { createClientId, createHolderId } from '../../src/store/holderId';
-import { NEW_TICKET, POLL_INTERVAL_MS } from '../../src/store/LockStore';
+import { createClientId } from '../../src/store/holderId';
+import { POLL_INTERVAL_MS, RESERVATION_TTL_MS } from '../../src/store/LockStore';
+import { MemoryStore } from '../../src/store/MemoryStore';
 import { ACQUIRE, RELEASE, RENEW } from '../../src/store/scripts';
-import type { ContendedReply } from '../../src/store/scripts';
 import { assertRejects } from '../support/assertRejects';
+import { blockEventLoop } from '../support/eventLoop';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
+import { enqueuePassiveWaiter } from '../support/passiveWaiter';
+import type { PassiveWaiter } from '../support/passiveWaiter';
 import { queueKey } from '../support/redisKeys';
 import { RedisServer } from '../support/RedisServer';
 import { realTime, stubTime } from '../support/stubTime';
@@ -92,17 +94,8 @@ suite('Cost at scale', () => {
         return Number(new RegExp(`cmdstat_${command}:calls=(\\d+)`).exec(stats)?.[1] ?? 0);
     }
 
-    function runScript({ sha }: Script, ...args: (string | number)[]): Promise<unknown> {
-        const keys = scriptKeysFor('key');
-        return redis.client.evalsha(sha, keys.length, ...keys, ...args);
-    }
-
-    /** Queues a waiter that Redis regards as alive but that never reacts on its own, as if its process were paused. */
-    async function enqueuePassiveWaiter(clientId: string, permits: number): Promise<{ poll(): Promise<unknown> }> {
-        const attributes = { clientId, permits, isLivenessDetectable: false, isResumed: false };
-        const holderId = createHolderId({ ...attributes, traceId: undefined, owner: undefined }, Date.now());
-        const [, ticket] = (await runScript(ACQUIRE, holderId, LONG_MS, NEW_TICKET)) as ContendedReply;
-        return { poll: () => runScript(ACQUIRE, holderId, LONG_MS, ticket) };
+    function enqueuePassive(clientId: string, permits: number): Promise<PassiveWaiter> {
+        return enqueuePassiveWaiter(redis.client, 'key', clientId, permits);
     }
 
     suite('multi-key locks', () => {
@@ -122,6 +115,39 @@ suite('Cost at scale', () => {
             await blocker.release();
             await acquiring;
             assert.isAtMost(await redis.scriptCalls(), 5 * keys.length);
+        });
+
+        suite('re-entered once per key', () => {
+            let outer: Lease;
+
+            const reenter = (key: string, ttl: number): Promise<void> => lock.acquireLock(outer, key, ttl, 0);
+
+            setup(async () => {
+                outer = await lock.acquire(null, keys.slice(0, 100), { autoRenew: false });
+                await resetCounts();
+            });
+
+            test('a fresh lock is not renewed', async () => {
+                for (const key of outer.keys) await reenter(key, LONG_MS);
+                assert.strictEqual(await redis.scriptCalls(), 0);
+            });
+
+            test('concurrent calls with a longer ttl share one extension', async () => {
+                await Promise.all(outer.keys.map((key) => reenter(key, 2 * LONG_MS)));
+                assert.strictEqual(await redis.scriptCalls(), outer.keys.length);
+                assert.isAbove(await redis.client.pttl('key:99'), 1.9 * LONG_MS);
+            });
+
+            test('a call extends the lock itself if the concurrent extension is too short', async () => {
+                await Promise.all([reenter('key:0', 2 * LONG_MS), reenter('key:1', 4 * LONG_MS)]);
+                assert.isAbove(await redis.client.pttl('key:1'), 3.9 * LONG_MS);
+            });
+
+            test('a call extends a lock that has less than 90% of its ttl left', async () => {
+                stubTime({ wallClockNow: () => realTime.wallClockNow() + LONG_MS / 10 });
+                await reenter('key:0', LONG_MS);
+                assert.isAbove(outer.remaining(), 0.95 * LONG_MS);
+            });
         });
 
         test('one of two tries wins after they have split the keys between them', async () => {
@@ -152,7 +178,7 @@ suite('Cost at scale', () => {
             assert.strictEqual(await redis.scriptCalls(), 4 * 1000 + 1);
         });
 
-        test('a timeout takes four scripts with 1,000 waiters', async () => {
+        test('a timeout takes four scripts, which read the lock five times, with 1,000 waiters', async () => {
             const timeout = LONG_MS;
             await resetCounts();
             const waiters = times(1000, () => assertRejects(lock.acquire(null, 'key', { timeout }), 'LOCK_TIMEOUT'));
@@ -162,6 +188,28 @@ suite('Cost at scale', () => {
             await Promise.all(waiters);
             await queued(0);
             assert.strictEqual(await redis.scriptCalls(), 4 * 1000);
+            assert.isAtMost(await callsOf('get'), 5 * 1000);
+            assert.isAtMost(await callsOf('zrangebyscore'), 3 * 1000);
+        });
+
+        test('waiters that were evicted during a pause of their process return without waiting for a poll', async () => {
+            const options = { ...WAIT_INDEFINITELY, permits: 4 };
+            const waiters = times(100, () => lock.withLock(null, 'key', options, () => undefined));
+            await waitFor(() => timers.count >= 100);
+            void holder.release();
+            blockEventLoop(1.5 * RESERVATION_TTL_MS);
+            await Promise.all(waiters);
+        });
+
+        test('waiters that share a signal add one listener to it, and are all aborted', async () => {
+            const controller = new AbortController();
+            const { signal } = controller;
+            const waiters = times(100, () => lock.acquire(null, 'key', { ...WAIT_INDEFINITELY, signal }));
+            await lock.withLock(null, 'another key', { signal }, () => undefined);
+            assert.lengthOf(getEventListeners(signal, 'abort'), 1);
+            controller.abort();
+            await Promise.all(waiters.map((waiter) => assertRejects(waiter, 'LOCK_ABORTED')));
+            assert.isEmpty(getEventListeners(signal, 'abort'));
         });
 
         for (const [description, permits] of [
@@ -169,7 +217,7 @@ suite('Cost at scale', () => {
             ['waiters for as many permits', 1000],
         ] as const) {
             test(`all of 1,000 ${description} are notified when a writer releases`, async () => {
-                const waiters = await Promise.all(times(1000, () => enqueuePassiveWaiter(createClientId(), permits)));
+                const waiters = await Promise.all(times(1000, () => enqueuePassive(createClientId(), permits)));
                 await resetCounts();
                 await holder.release();
                 const replies = await Promise.all(waiters.map((waiter) => waiter.poll()));
@@ -179,9 +227,9 @@ suite('Cost at scale', () => {
         }
 
         test('64 paused readers ahead of 5,000 waiters are evicted in one pass over the queue', async () => {
-            await Promise.all(times(64, () => enqueuePassiveWaiter(createClientId(), Infinity)));
+            await Promise.all(times(64, () => enqueuePassive(createClientId(), Infinity)));
             const clientId = createClientId();
-            const [firstWriter] = await Promise.all(times(5000, () => enqueuePassiveWaiter(clientId, 1)));
+            const [firstWriter] = await Promise.all(times(5000, () => enqueuePassive(clientId, 1)));
             await holder.release();
             await waitFor(() => redis.client.exists('key'), 0);
             await resetCounts();
@@ -194,7 +242,7 @@ suite('Cost at scale', () => {
 
             setup(async () => {
                 const clientId = createClientId();
-                await Promise.all(times(1000, () => enqueuePassiveWaiter(clientId, 1)));
+                await Promise.all(times(1000, () => enqueuePassive(clientId, 1)));
                 leases = [];
                 const waiters = times(100, async () => leases.push(await lock.acquire(null, 'key', WAIT_INDEFINITELY)));
                 // Closing the lock client rejects those that are still waiting.
@@ -220,6 +268,68 @@ suite('Cost at scale', () => {
         });
     });
 
+    suite('waiters that have stopped polling', () => {
+        /** Advances the timer of the sweep, which is the expiry of the queue. */
+        const skipSweepInterval = (): Promise<unknown> => redis.client.pexpire(queueKey('key'), 30_000);
+        const queue = (): Promise<string[]> => redis.client.zrange(queueKey('key'), '0', '-1');
+
+        test('are removed by the second sweep, while the others keep their order', async () => {
+            await lock.acquire(null, 'key');
+            const waiters = await Promise.all(times(10, () => enqueuePassive(createClientId(), 1)));
+            const live = waiters.filter((_, index) => index % 3 === 1);
+            for (const expected of [waiters, live, live]) {
+                await skipSweepInterval();
+                for (const waiter of live.toReversed()) await waiter.poll();
+                assert.deepEqual(
+                    await queue(),
+                    expected.map(({ holderId }) => holderId),
+                );
+            }
+        });
+
+        test('are not removed by frequent polls between two sweeps', async () => {
+            await lock.acquire(null, 'key');
+            const [, live] = await Promise.all(times(2, () => enqueuePassive(createClientId(), 1)));
+            await skipSweepInterval();
+            for (let count = 0; count < 5; count++) await live?.poll();
+            assert.lengthOf(await queue(), 2);
+        });
+
+        test('do not block readers after the second sweep', async () => {
+            const tryRead = (): Promise<Lease | null> => lock.tryAcquire(null, 'key', { mode: 'shared' });
+            await tryRead();
+            await enqueuePassive(createClientId(), 1);
+            await skipSweepInterval();
+            assert.isNull(await tryRead());
+            await skipSweepInterval();
+            assert.isNotNull(await tryRead());
+        });
+
+        test('are swept at most 1,000 at a time', async () => {
+            await lock.acquire(null, 'key');
+            const waiters = await Promise.all(times(3000, () => enqueuePassive(createClientId(), 1)));
+            for (let sweep = 0; sweep < 2; sweep++) {
+                await skipSweepInterval();
+                await waiters.at(-1)?.poll();
+            }
+            assert.lengthOf(await queue(), 2000);
+        });
+    });
+
+    test('list inspects at most 1,000 locks at a time', async () => {
+        const store = new MemoryStore();
+        const memoryLock = await openLock({}, store);
+        await Promise.all(times(2500, (index) => memoryLock.tryAcquireLock(null, `key:${index}`, LONG_MS)));
+        const inspect = store.inspect.bind(store);
+        let [pending, mostPending] = [0, 0];
+        store.inspect = (key) => {
+            mostPending = Math.max(mostPending, ++pending);
+            return inspect(key).finally(() => pending--);
+        };
+        assert.lengthOf(await memoryLock.list(null), 2500);
+        assert.isAtMost(mostPending, 1000);
+    });
+
     test('calls in one tick are served in call order, whether or not they have a signal', async () => {
         const { signal } = new AbortController();
         const order: number[] = [];
@@ -240,6 +350,16 @@ suite('Cost at scale', () => {
         checks = 0;
         registry.add(null, 'key', lease);
         assert.isAtMost(checks, 2);
+    });
+
+    test('recording a nested ILock hold does not check the earlier holds on its key', () => {
+        const registry = new ToolkitLeaseRegistry();
+        let checks = 0;
+        const lease = { isHeld: () => ++checks > 0 } as Lease;
+        for (let index = 0; index < 10_100; index++) registry.add(null, 'key', lease);
+        checks = 0;
+        registry.add(null, 'key', lease);
+        assert.isAtMost(checks, 3);
     });
 
     test('a late releaseLock does not free the next lock, however many are unreleased', () => {

@@ -1,4 +1,5 @@
 import { assert } from 'chai';
+import { Descriptor, References } from 'pip-services4-components-node';
 import type { Lease, RedisLock } from '../../src';
 import { assertRejects } from '../support/assertRejects';
 import { waitForWaiters } from '../support/lockState';
@@ -256,6 +257,15 @@ suite('Telemetry', () => {
         test('omits locks that are not renewed', async () => {
             await lock.acquireLock(null, 'key', TTL_MS, TTL_MS);
             assert.strictEqual(recorder.metric('lease.held'), 0);
+        });
+
+        test('moves to the new counters when the references change', async () => {
+            const lease = await lock.acquire(null, 'key');
+            const successor = new TelemetryRecorder();
+            lock.setReferences(References.fromTuples(new Descriptor('test', 'counters', '*', '*', '1.0'), successor));
+            assert.deepEqual([recorder.metric('lease.held'), successor.metric('lease.held')], [0, 1]);
+            await lease.release();
+            assert.deepEqual([recorder.metric('lease.held'), successor.metric('lease.held')], [0, 0]);
         });
 
         test('adds up the lock clients that share the counters', async () => {

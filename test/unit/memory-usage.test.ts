@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { assert } from 'chai';
-import type { LockContext } from '../../src';
+import type { LockContext, RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { openLock } from '../support/locks';
@@ -49,12 +49,34 @@ suite('Memory usage', () => {
         assert.isBelow(heapUsedAfterGc() - before, 25_000_000);
     });
 
-    test('an unreleased ILock hold takes less than 2 kB', async () => {
-        const lock = await openLock({}, statelessStore());
-        const count = 5000;
+    for (const [description, acquire] of [
+        ['an unreleased ILock hold', (lock: RedisLock, key: string) => lock.tryAcquireLock(null, key, 600_000)],
+        ['an auto-renewed lease', (lock: RedisLock, key: string) => lock.acquire(null, key, { ttl: 600_000 })],
+    ] as const) {
+        test(`${description} takes less than 1 kB`, async () => {
+            const lock = await openLock({}, statelessStore());
+            const count = 20_000;
+            const before = heapUsedAfterGc();
+            for (let index = 0; index < count; index++) await acquire(lock, `event:${index}`);
+            assert.isBelow((heapUsedAfterGc() - before) / count, 1024);
+        });
+    }
+
+    test('a memory store does not retain the keys that were only inspected', async () => {
+        const lock = await openLock({}, new MemoryStore());
         const before = heapUsedAfterGc();
-        for (let index = 0; index < count; index++) await lock.tryAcquireLock(null, `event:${index}`, 600_000);
-        assert.isBelow((heapUsedAfterGc() - before) / count, 2000);
+        for (let index = 0; index < 20_000; index++) await lock.inspect(null, `key:${index}`);
+        assert.isBelow(heapUsedAfterGc() - before, 3_000_000);
+    });
+
+    test('a memory store does not retain closed sessions', async () => {
+        const lock = await openLock({}, new MemoryStore());
+        const before = heapUsedAfterGc();
+        for (let round = 0; round < 3000; round++) {
+            await lock.close(null);
+            await lock.open(null);
+        }
+        assert.isBelow(heapUsedAfterGc() - before, 3_000_000);
     });
 
     test('a loop can pass each nested lease on as the next context without growing a chain', async () => {
