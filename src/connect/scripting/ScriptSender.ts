@@ -1,3 +1,4 @@
+import { evalsha } from '../ioredis/evalsha';
 import type { Argument, RedisClient } from '../ioredis/RedisClient';
 import type { Script } from './Script';
 
@@ -31,7 +32,7 @@ export class ScriptSender {
     send(invocation: Invocation): Promise<unknown> {
         const { script, keys, args } = invocation;
         invocation.uploadsAtSend = this.#uploads;
-        return this.#client.evalsha(script.sha, keys.length, ...keys, ...args);
+        return evalsha(this.#client, script.sha, keys, args);
     }
 
     /** Sends an invocation whose previous attempt failed with NOSCRIPT. */
