@@ -2,10 +2,22 @@ import { availableParallelism } from 'node:os';
 import { TTL_MS } from './adapters';
 import type { ScenarioResult, Series } from './measure';
 import { PEER_POLL_INTERVAL_MS } from './peers';
+import { SCALING_ROUNDS, SIZES } from './scaling';
+import type { ScalingResult } from './scaling';
 import { formatNumber, median, quantile } from './statistics';
 
-/** Renders docs/benchmarks.md. `versions` lists the measured software by name. */
-export function renderReport(results: readonly ScenarioResult[], versions: Record<string, string>): string {
+interface Environment {
+    /** The version of each piece of measured software, by name. */
+    readonly versions: Record<string, string>;
+    readonly areCpusKeptAwake: boolean;
+}
+
+const CPUS_KEPT_AWAKE = `- A process with idle priority keeps each CPU awake. On a virtual machine, waking a CPU can take \
+longer than a request, and varies with the load on the host. \`npm run bench -- --allow-idle\` turns this off.
+`;
+
+/** Renders docs/benchmarks.md. */
+export function renderReport(sections: readonly string[], { versions, areCpusKeptAwake }: Environment): string {
     const software = Object.entries(versions).map(([name, version]) => `${name} ${version}`);
     return `# Benchmarks
 
@@ -14,12 +26,12 @@ export function renderReport(results: readonly ScenarioResult[], versions: Recor
 \`npm run bench\` generates this page. Absolute figures depend on the machine, so run it on yours before you plan \
 capacity. A figure in parentheses is the ratio to the first row of its table.
 
-${results.map(renderSection).join('\n')}
+${sections.join('\n')}
 ## Method
 
 - The machine has ${availableParallelism()} cores and runs both the callers and Redis, without persistence. Versions: \
 ${software.join(', ')}.
-- All callers run in one process. Under contention they are spread over four clients, each with its own connections.
+${areCpusKeptAwake ? CPUS_KEPT_AWAKE : ''}- All callers run in one process. Under contention they are spread over four clients, each with its own connections.
 - After a warm-up, the libraries take turns in short rounds. Each figure is the median of the rounds. A ratio in \
 parentheses compares a library with the first row of its table, round by round, so it can differ from the ratio of the \
 two medians.
@@ -49,11 +61,36 @@ ${scenario.description}
 
 ${scenario.legend}
 
-${rows.map((cells) => `| ${cells.join(' | ')} |`).join('\n')}
+${renderTable(rows)}
 
 Round trip to Redis: ${formatNumber(roundTripMs, 2)} ms. ${scenario.rounds} rounds of ${scenario.roundMs / 1000} s each. \
 Variation: typically ${Math.round(median(variations))}%, at most ${Math.round(Math.max(...variations))}%.
 `;
+}
+
+export function renderScaling(results: readonly ScalingResult[]): string {
+    const rows = [
+        ['Workload', 'Figure', ...SIZES.map((size) => `N = ${formatNumber(size)}`)],
+        ['---', '---', ...SIZES.map(() => '--:')],
+        ...results.map(({ description, unit, figures }) => [
+            description,
+            unit,
+            ...figures.map((figure) => formatNumber(figure)),
+        ]),
+    ];
+    return `## Cost at scale
+
+This lock alone, on loopback, at two sizes. A cost per item that does not rise with N means that the total is linear. \
+Lower is better.
+
+${renderTable(rows)}
+
+${SCALING_ROUNDS} rounds each.
+`;
+}
+
+function renderTable(rows: readonly (readonly string[])[]): string {
+    return rows.map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }
 
 function renderCell(series: Series, baseline: Series, column: string): string {

@@ -1,18 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { assert } from 'chai';
 import type { LockContext, RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
+import { heapUsedAfterGc } from '../support/heap';
 import { openLock } from '../support/locks';
 import { realTime, stubTime } from '../support/stubTime';
-
-function heapUsedAfterGc(): number {
-    setFlagsFromString('--expose-gc');
-    (runInNewContext('gc') as () => void)();
-    return process.memoryUsage().heapUsed;
-}
 
 /** A store that grants every request and retains nothing, so that only the client's memory is measured. */
 function statelessStore(): MemoryStore {
