@@ -1,6 +1,6 @@
 /**
  * Compares this lock with the raw client and other lock libraries, and writes docs/benchmarks.md and
- * docs/benchmarks.svg. A full run takes about seven minutes and needs an otherwise idle machine.
+ * docs/benchmarks.svg. A full run takes about eight minutes and needs an otherwise idle machine.
  *
  *     npm run bench -- [--only contended,uncontended] [--rounds 1] [--allow-idle]
  *

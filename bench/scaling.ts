@@ -19,8 +19,8 @@ const TTL_MS = 600_000;
 const WAIT_INDEFINITELY = { timeout: Infinity };
 const PAUSED_READERS = 64;
 
-/** Short enough that no waiter but the first polls before it times out. */
-const WAITER_TIMEOUT_MS = 1500;
+/** Long enough for all waiters to join the queue, and short enough that few of them poll meanwhile. */
+const TIMEOUT_PER_WAITER_MS = 0.7;
 
 interface ScalingWorkload {
     readonly description: string;
@@ -53,7 +53,8 @@ const WORKLOADS: readonly ScalingWorkload[] = [
         async run(size, lock, deployment) {
             await lock.acquire(null, KEY);
             const cpuBefore = await serverCpuMicros(deployment);
-            await all(size, () => lock.tryAcquire(null, KEY, { timeout: WAITER_TIMEOUT_MS }));
+            const timeout = Math.ceil(size * TIMEOUT_PER_WAITER_MS);
+            await Promise.all([all(size, () => lock.tryAcquire(null, KEY, { timeout })), queued(deployment, size)]);
             await queued(deployment, 0);
             return ((await serverCpuMicros(deployment)) - cpuBefore) / size;
         },

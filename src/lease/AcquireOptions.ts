@@ -6,7 +6,7 @@
 export interface AcquireOptions {
     /**
      * How long the lock lasts without renewal, and therefore how long a crashed holder blocks others. An integer of at
-     * least 100.
+     * least 100. A reentrant call inside a multi-key lock may get 10% less than it asks for.
      *
      * @defaultValue `options.ttl` (30000). A reentrant call defaults to the TTL of the enclosing lock.
      */

@@ -18,11 +18,11 @@ import { LeaseHandle } from './LeaseHandle';
 
 /**
  * Extending a multi-key lock renews all of its keys, so re-entering it once per key would be quadratic. A nested call
- * therefore accepts this fraction of its TTL, which a recent or concurrent extension provides.
+ * therefore accepts this fraction of its TTL, and concurrent calls share an extension.
  */
 const MULTI_KEY_TTL_FRACTION = 0.9;
 
-const multiKeyExtensions = new WeakMap<Grant, Promise<void>>();
+const extensionsInFlight = new WeakMap<Grant, { readonly ttl: number; readonly done: Promise<void> }>();
 
 /** Whether a call with this context runs inside any lock that the client still holds. */
 export function isInsideHeldLock(context: LockContext, clientId: string): boolean {
@@ -60,7 +60,8 @@ export async function reenter(grant: Grant, request: AcquireRequest): Promise<Le
     const requiredValidity = Math.max(isTtlMaintained ? 0 : acceptedTtl, request.minHoldTime);
     if (grant.remaining() >= requiredValidity) return lease;
     try {
-        await (grant.isMultiKey ? extendMultiKey(grant, ttl, requiredValidity) : grant.renew(ttl));
+        // An earlier request does not carry this call's minHoldTime to the store.
+        await (grant.isMultiKey && request.minHoldTime === 0 ? joinOrStartExtension(grant, ttl) : grant.renew(ttl));
         return lease;
     } catch (error) {
         lease.release().catch(() => false);
@@ -68,15 +69,15 @@ export async function reenter(grant: Grant, request: AcquireRequest): Promise<Le
     }
 }
 
-async function extendMultiKey(grant: Grant, ttl: number, requiredValidity: number): Promise<void> {
-    const concurrentExtension = multiKeyExtensions.get(grant);
-    if (concurrentExtension !== undefined) {
-        await concurrentExtension;
-        if (grant.remaining() >= requiredValidity) return;
-    }
-    const extension = grant.renew(ttl).finally(() => multiKeyExtensions.delete(grant));
-    multiKeyExtensions.set(grant, extension);
-    await extension;
+/** Renews a grant, or joins an extension in flight that has at least this TTL. */
+function joinOrStartExtension(grant: Grant, ttl: number): Promise<void> {
+    const inFlight = extensionsInFlight.get(grant);
+    if (inFlight !== undefined && inFlight.ttl >= ttl) return inFlight.done;
+    const done = grant.renew(ttl).finally(() => {
+        if (extensionsInFlight.get(grant)?.done === done) extensionsInFlight.delete(grant);
+    });
+    extensionsInFlight.set(grant, { ttl, done });
+    return done;
 }
 
 function validateReentry(grant: Grant, request: AcquireRequest): void {

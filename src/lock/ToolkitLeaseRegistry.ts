@@ -122,7 +122,7 @@ export class ToolkitLeaseRegistry {
             // The hold just before a live one is kept, so that its late release cannot free that lock.
             const isNeeded = (index: number): boolean =>
                 holds.slice(index, index + 2).some(({ lease }) => lease.isHeld());
-            // Holds expire oldest first, so there is no need to scan the many nested holds that a live lock can have.
+            // Evicting only once the oldest hold is unneeded avoids scanning the many nested holds of a live lock.
             if (!isNeeded(0)) this.#retain(key, holds, (_hold, index) => isNeeded(index));
         }
     }

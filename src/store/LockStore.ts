@@ -29,7 +29,7 @@ export interface LockStore {
     open(listener: StoreListener): Promise<void>;
 
     /** @param listener the one that was passed to `open`, because several sessions can share a memory store */
-    close(listener?: StoreListener): void;
+    close(listener: StoreListener): void;
 
     /** Subscribes to the notifications for a client's waiters. Resolves after the first attempt, even if it failed. */
     subscribe(clientId: string): Promise<void>;

@@ -48,8 +48,8 @@ export class MemoryStore {
     }
 
     /** @internal */
-    close(listener?: StoreListener): void {
-        if (listener !== undefined) this.#listeners.delete(listener);
+    close(listener: StoreListener): void {
+        this.#listeners.delete(listener);
     }
 
     /** @internal */

@@ -13,6 +13,7 @@
  *
  * - Renewals, releases and handoffs must work at `maxmemory`. So their first write must be one that Redis allows there,
  *   such as ZREM, after which it allows the others. Only a new lock may be refused.
+ * - After HELPERS, write the lock key only through setLock, which keeps the cached value up to date.
  * - Pass large numbers to commands as numbers. Concatenating them to a string loses digits.
  * - A successful acquire, transfer or renewal must always write, or a following WAIT has nothing to wait for.
  * - Only the eviction of unresponsive clients may scan the whole queue.
@@ -27,6 +28,9 @@ export const SHARED_VALUE = `${RESERVED_MARKER}:shared`;
 
 /** Followed by the client id, this is the channel on which a client's waiters are notified. */
 export const CHANNEL_PREFIX = 'redis-lock:';
+
+/** The shortest time between two sweeps of a wait queue. It is several times the longest poll interval. */
+export const SWEEP_INTERVAL_MS = 30_000;
 
 const GRACE_PERIOD_HELPER = `
 -- The rest of the grace period after a restart, in ms. It is over if the result is not positive.
@@ -48,13 +52,15 @@ local SHARED_VALUE = '${SHARED_VALUE}'
 local RESERVATION_TTL_MS = ${RESERVATION_TTL_MS}
 -- Bounds the work of one script. Each claimed reservation makes another, so all eligible waiters are admitted.
 local RESERVATION_BATCH = 64
+-- With many more, a client's polls would delay its next claim past the reservation, and it would be evicted again.
+local MAX_EVICTION_NOTIFICATIONS = 1000
 
 if redis.replicate_commands then redis.replicate_commands() end
 local time = redis.call('time')
 local nowMs = time[1] * 1000 + math.floor(time[2] / 1000)
 local nowMicros = time[1] * 1000000 + time[2]
 
--- The value of the lock key, or false. It is read once, and every later write goes through setLock.
+-- The value of the lock key, or false.
 local lockValue = redis.call('get', lockKey)
 
 -- Deletes the key if the TTL is not positive.
@@ -128,16 +134,17 @@ local function notify(waiter)
 end
 
 -- A client that let a reservation expire is dead or paused, so all its waiters leave the queue, in a single pass.
--- They are notified, so that a client that resumes restores their positions without waiting for their next polls.
+-- If the client resumes, their tickets restore their positions. The first ones are notified, so that this is prompt.
 local function evictUnresponsiveClients(requester)
     local expired = redis.call('zrangebyscore', queueKey, -nowMs, 0)
     if #expired == 0 then return end
-    local unresponsive = {}
+    local unresponsive, evicted = {}, 0
     for _, waiter in ipairs(expired) do unresponsive[clientIdOf(waiter)] = true end
     for _, waiter in ipairs(redis.call('zrange', queueKey, 0, -1)) do
         if waiter ~= requester and unresponsive[clientIdOf(waiter)] then
             redis.call('zrem', queueKey, waiter)
-            notify(waiter)
+            evicted = evicted + 1
+            if evicted <= MAX_EVICTION_NOTIFICATIONS then notify(waiter) end
         end
     end
 end
@@ -199,10 +206,9 @@ ${HELPERS}
 local holder, ttl, ticket = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3] or '')
 local willWait = ticket ~= nil
 
--- Several times the longest poll interval.
-local SWEEP_INTERVAL_MS = 30000
+local SWEEP_INTERVAL_MS = ${SWEEP_INTERVAL_MS}
 local SWEEP_LIMIT = 1000
--- Tickets are integers, so adding this does not change their order.
+-- Tickets are integers below 2^52 (until the year 2112), so adding this is exact and keeps their order.
 local SILENT_MARK = 0.5
 
 -- Removes waiters that have stopped polling, which would otherwise pile up for as long as the lock is held. Each sweep

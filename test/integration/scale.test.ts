@@ -10,7 +10,7 @@ import { ToolkitLeaseRegistry } from '../../src/lock/ToolkitLeaseRegistry';
 import { createClientId } from '../../src/store/holderId';
 import { POLL_INTERVAL_MS, RESERVATION_TTL_MS } from '../../src/store/LockStore';
 import { MemoryStore } from '../../src/store/MemoryStore';
-import { ACQUIRE, RELEASE, RENEW } from '../../src/store/scripts';
+import { ACQUIRE, RELEASE, RENEW, SWEEP_INTERVAL_MS } from '../../src/store/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { blockEventLoop } from '../support/eventLoop';
 import { afterTest } from '../support/hooks';
@@ -138,8 +138,15 @@ suite('Cost at scale', () => {
                 assert.isAbove(await redis.client.pttl('key:99'), 1.9 * LONG_MS);
             });
 
-            test('a call extends the lock itself if the concurrent extension is too short', async () => {
-                await Promise.all([reenter('key:0', 2 * LONG_MS), reenter('key:1', 4 * LONG_MS)]);
+            test('calls share a second extension if the one in flight is too short', async () => {
+                await Promise.all(outer.keys.map((key, index) => reenter(key, (index === 0 ? 2 : 4) * LONG_MS)));
+                assert.strictEqual(await redis.scriptCalls(), 2 * outer.keys.length);
+                assert.isAbove(await redis.client.pttl('key:1'), 3.9 * LONG_MS);
+            });
+
+            test('a minHoldTime reaches Redis although an extension is in flight', async () => {
+                const options = { minHoldTime: 4 * LONG_MS };
+                await Promise.all([reenter('key:0', 2 * LONG_MS), lock.acquire(outer, 'key:1', options)]);
                 assert.isAbove(await redis.client.pttl('key:1'), 3.9 * LONG_MS);
             });
 
@@ -199,6 +206,18 @@ suite('Cost at scale', () => {
             void holder.release();
             blockEventLoop(1.5 * RESERVATION_TTL_MS);
             await Promise.all(waiters);
+            assert.strictEqual(await redis.client.dbsize(), 0);
+        });
+
+        test('an eviction notifies at most 1,000 waiters, so that their polls cannot cause the next one', async () => {
+            const clientId = createClientId();
+            await Promise.all(times(3000, () => enqueuePassive(clientId, 1)));
+            const next = await enqueuePassive(createClientId(), 1);
+            await holder.release();
+            await waitFor(() => redis.client.exists('key'), 0);
+            await resetCounts();
+            assert.isNumber(await next.poll(), 'the reply should be a fencing token');
+            assert.strictEqual(await callsOf('publish'), 1000);
         });
 
         test('waiters that share a signal add one listener to it, and are all aborted', async () => {
@@ -270,7 +289,7 @@ suite('Cost at scale', () => {
 
     suite('waiters that have stopped polling', () => {
         /** Advances the timer of the sweep, which is the expiry of the queue. */
-        const skipSweepInterval = (): Promise<unknown> => redis.client.pexpire(queueKey('key'), 30_000);
+        const skipSweepInterval = (): Promise<unknown> => redis.client.pexpire(queueKey('key'), SWEEP_INTERVAL_MS);
         const queue = (): Promise<string[]> => redis.client.zrange(queueKey('key'), '0', '-1');
 
         test('are removed by the second sweep, while the others keep their order', async () => {

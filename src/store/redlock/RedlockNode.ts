@@ -8,8 +8,8 @@ const RELEASE_RETRY_DELAY_MS = 200;
 export class RedlockNode {
     readonly store: LockStore;
     /** Whether a request has failed with a transient error, and no acquire request has been answered since. */
-    isFailing = false;
-    /** Whether the node can coordinate the wait queue: it is not failing, or is being given another chance. */
+    hasFailed = false;
+    /** Whether the node can coordinate the wait queue: it has not failed, or is being given another chance. */
     canCoordinate = true;
     /** For how long a failed release is retried. */
     readonly #releaseRetryBudget: number;
@@ -28,7 +28,7 @@ export class RedlockNode {
         this.#pendingAcquires.set(id, request);
         try {
             const reply = await request;
-            this.isFailing = false;
+            this.hasFailed = false;
             this.canCoordinate = true;
             if (reply.status === 'granted') this.#observeClock(reply.fencingToken);
             return reply;
@@ -40,10 +40,12 @@ export class RedlockNode {
         }
     }
 
-    /** Releases the key. After a transient error, retries in the background, or the key would block this node's vote. */
+    /**
+     * Releases the key. A transient error is retried in the background, or the key would block this node's vote. That
+     * excludes a node that had already failed, because retries would pile up throughout a long outage.
+     */
     release(key: string, holderId: string, retainFor: number): Promise<boolean> {
-        // Only the first failure starts retries. Otherwise they would pile up throughout a long outage.
-        const retryUntil = this.isFailing ? 0 : monotonicNow() + this.#releaseRetryBudget;
+        const retryUntil = this.hasFailed ? 0 : monotonicNow() + this.#releaseRetryBudget;
         return this.#release(key, holderId, retainFor, retryUntil);
     }
 
@@ -78,8 +80,8 @@ export class RedlockNode {
 
     /** A node with a permanent error stays eligible, so that callers see that error. */
     #recordFailure(error: unknown): void {
-        this.isFailing = isRetryable(error);
-        this.canCoordinate = !this.isFailing;
+        this.hasFailed = isRetryable(error);
+        this.canCoordinate = !this.hasFailed;
     }
 
     /** A fencing token is a reading of the node's clock in µs, taken at some time before now. */

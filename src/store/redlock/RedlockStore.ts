@@ -67,7 +67,7 @@ export class RedlockStore implements LockStore {
         await waitAtMost(Promise.all(permanentErrors), MINORITY_OPEN_TIMEOUT_MS);
     }
 
-    close(listener?: StoreListener): void {
+    close(listener: StoreListener): void {
         for (const { store } of this.#nodes) store.close(listener);
     }
 
@@ -192,7 +192,7 @@ export class RedlockStore implements LockStore {
             send,
             isYes: isGranted,
             requiredNode: coordinator,
-            isFailing: (node) => node.isFailing,
+            hasFailed: (node) => node.hasFailed,
         });
     }
 

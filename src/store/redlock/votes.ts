@@ -48,7 +48,7 @@ export interface Ballot<Node, Reply> {
     /** A node whose vote is awaited even if the outcome is already decided. */
     readonly requiredNode?: Node;
     /** Whether a node is probably down. Once a majority has replied, its vote is not awaited even to break a tie. */
-    isFailing?(node: Node): boolean;
+    hasFailed?(node: Node): boolean;
 }
 
 /** Sends a request to all nodes, and resolves once the outcome is decided and the required node has voted. */
@@ -58,13 +58,13 @@ export function collectVotes<Node, Reply>(
 ): Promise<Votes<Node, Reply>> {
     return new Promise((resolve) => {
         const votes = new Map<Node, Vote<Reply>>();
-        const isUnlikelyToBeDecided = (): boolean =>
+        const hasAllAvailableVotes = (): boolean =>
             votes.size - countVotes(votes, 'error') >= quorumOf(nodes.length) &&
-            nodes.every((node) => votes.has(node) || ballot.isFailing?.(node));
+            nodes.every((node) => votes.has(node) || ballot.hasFailed?.(node));
         const record = (node: Node, vote: Vote<Reply>): void => {
             votes.set(node, vote);
             const hasRequiredVote = ballot.requiredNode === undefined || votes.has(ballot.requiredNode);
-            if (hasRequiredVote && (isDecided(votes, nodes.length) || isUnlikelyToBeDecided())) resolve(votes);
+            if (hasRequiredVote && (isDecided(votes, nodes.length) || hasAllAvailableVotes())) resolve(votes);
         };
         for (const node of nodes) {
             ballot.send(node).then(
