@@ -18,7 +18,7 @@ export interface ScenarioResult {
     readonly series: readonly Series[];
 }
 
-/** Runs the adapters in alternating rounds, so that a disturbance on the machine affects all of them alike. */
+/** Each round runs every workload on every adapter, so that a disturbance on the machine affects all figures alike. */
 export async function measure(scenario: Scenario, deployment: Deployment): Promise<Series[]> {
     const participants = await Promise.all(
         scenario.adapters.map(async (adapter) => {
@@ -30,7 +30,9 @@ export async function measure(scenario: Scenario, deployment: Deployment): Promi
         for (const { clients } of participants) {
             await workload(clients, Math.min(scenario.roundMs, MAX_WARM_UP_MS), deployment);
         }
-        for (let round = 0; round < scenario.rounds; round++) {
+    }
+    for (let round = 0; round < scenario.rounds; round++) {
+        for (const workload of scenario.workloads) {
             // In a fixed order, the same adapter would always pay for collecting another one's garbage.
             for (const { clients, series } of round % 2 === 0 ? participants : participants.toReversed()) {
                 const figures = await workload(clients, scenario.roundMs, deployment);
