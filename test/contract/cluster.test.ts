@@ -215,7 +215,8 @@ suite('Cluster', () => {
             const { connection, events } = await openConnection(cluster.settings);
             await primary.waitForReplica();
             await takeOver();
-            await waitFor(() => cluster.primaryOf('key'), primary);
+            // Until the previous primary learns of the takeover, it still serves the call itself.
+            await waitFor(async () => (await replica.client.role())[0], 'slave');
             await connection.run(APPEND, ['key'], ['a']);
             await waitFor(() => events.join(), 'lost,restored');
         });
