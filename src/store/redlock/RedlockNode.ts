@@ -41,8 +41,8 @@ export class RedlockNode {
     }
 
     /**
-     * Releases the key. A transient error is retried in the background, or the key would block this node's vote. That
-     * excludes a node that had already failed, because retries would pile up throughout a long outage.
+     * Releases the key. A transient error is retried in the background, or the key would block this node's vote. There
+     * are no retries if the node had already failed, because they would pile up throughout a long outage.
      */
     release(key: string, holderId: string, retainFor: number): Promise<boolean> {
         const retryUntil = this.hasFailed ? 0 : monotonicNow() + this.#releaseRetryBudget;
