@@ -24,7 +24,7 @@ export interface Lease extends IContext, AsyncDisposable {
     readonly keys: readonly string[];
 
     /** The holder id: the value of the lock key in Redis. It lets anyone force-release the lock, so do not publish it. */
-    readonly holder: string;
+    readonly holderId: string;
 
     /** The duration of the lease and of each automatic renewal, in milliseconds. */
     readonly ttl: number;

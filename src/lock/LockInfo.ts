@@ -20,8 +20,8 @@ export interface LockInfo {
 export interface LockHolder {
     readonly foreign: false;
 
-    /** The holder id, equal to `lease.holder`. It lets anyone force-release the lock, so do not publish it. */
-    readonly id: string;
+    /** The holder id, equal to `lease.holderId`. It lets anyone force-release the lock, so do not publish it. */
+    readonly holderId: string;
 
     /** The host name of the holder's machine or container. */
     readonly host: string;
@@ -46,3 +46,12 @@ export interface LockHolder {
 export interface ForeignHolder {
     readonly foreign: true;
 }
+
+/** Selects what `forceRelease` releases. */
+export type HolderSelector =
+    /** One holder, by `lease.holderId` or {@link LockHolder.holderId}. */
+    | { readonly holderId: string }
+    /** Every holder that acquired the key with this `owner` option. */
+    | { readonly owner: string }
+    /** Another library's lock, by the exact value of its key. */
+    | { readonly foreignValue: string };

@@ -2,10 +2,12 @@
 import { badArgument } from '../errors';
 import { parseHolderId } from '../store/holderId';
 import type { LockStore } from '../store/LockStore';
-import type { ForeignHolder, LockHolder, LockInfo } from './LockInfo';
+import type { ForeignHolder, HolderSelector, LockHolder, LockInfo } from './LockInfo';
 
 /** Unbounded, a large listing would block the event loop and delay the client's own renewals. */
 const INSPECT_BATCH_SIZE = 1000;
+
+const SELECTOR_NAMES = ['holderId', 'owner', 'foreignValue'];
 
 export async function inspectLock(store: LockStore, key: string): Promise<LockInfo> {
     const { holderIds, expiresIn, waiters } = await store.inspect(key);
@@ -22,25 +24,42 @@ export async function listLocks(store: LockStore, pattern: string): Promise<Lock
     return locks.filter(({ holders }) => holders.some((holder) => !holder.foreign));
 }
 
-/** @param owner an owner, a holder id, or the exact value of a foreign lock */
-export async function forceRelease(store: LockStore, key: string, owner: string): Promise<boolean> {
-    if (typeof owner !== 'string' || owner === '') {
-        throw badArgument('owner', 'must be an owner or a holder id: forceRelease(context, key, owner).');
-    }
+export async function forceRelease(store: LockStore, key: string, holder: HolderSelector): Promise<boolean> {
+    const [name, value] = readSelector(holder);
     const { holderIds } = await store.inspect(key);
     // The store compares exact values itself: `inspect` truncates a foreign one, and omits a Redlock minority.
-    const isExactValue = parseHolderId(owner) !== undefined || holderIds.some((id) => parseHolderId(id) === undefined);
-    if (isExactValue) return (await store.release(key, owner, 0)) && holderIds.length > 0;
-    const matches = holderIds.filter((id) => parseHolderId(id)?.owner === owner);
-    const releases = await Promise.all(matches.map((id) => store.release(key, id, 0)));
-    return releases.includes(true);
+    const values = name === 'owner' ? holderIds.filter((id) => parseHolderId(id)?.owner === value) : [value];
+    const releases = await Promise.all(values.map((holderId) => store.release(key, holderId, 0)));
+    return releases.includes(true) && holderIds.length > 0;
 }
 
-function describeHolder(id: string): LockHolder | ForeignHolder {
-    const holder = parseHolderId(id);
+/** The value is not repeated in an error, because it unlocks a key. */
+function readSelector(holder: HolderSelector): [name: string, value: string] {
+    const entries: [string, unknown][] = typeof holder === 'object' && holder !== null ? Object.entries(holder) : [];
+    const [name = '', value] = entries[0] ?? [];
+    if (entries.length !== 1 || !SELECTOR_NAMES.includes(name) || typeof value !== 'string' || value === '') {
+        throw badArgument('holder', 'must be { holderId }, { owner } or { foreignValue }, with a non-empty string.');
+    }
+    if (name === 'holderId' && parseHolderId(value) === undefined) {
+        throw badArgument('holderId', 'must be the holderId of a lease, or of a holder from inspect or list.');
+    }
+    return [name, value];
+}
+
+function describeHolder(holderId: string): LockHolder | ForeignHolder {
+    const holder = parseHolderId(holderId);
     if (holder === undefined) return { foreign: true };
     const { host, pid, owner, traceId, permits, requestedAt } = holder;
-    return { foreign: false, id, host, pid, owner, traceId, mode: modeOf(permits), requestedAt: new Date(requestedAt) };
+    return {
+        foreign: false,
+        holderId,
+        host,
+        pid,
+        owner,
+        traceId,
+        mode: modeOf(permits),
+        requestedAt: new Date(requestedAt),
+    };
 }
 
 function modeOf(permits: number): LockHolder['mode'] {

@@ -70,12 +70,12 @@ local function setLock(value, ttl)
 end
 
 -- How many holders may share the lock: nil if it is exclusive, 0 if there is no limit.
-local function sharedLimitOf(holder)
-    return tonumber(string.match(holder, '^[^;+]*%+(%d+)') or '')
+local function sharedLimitOf(holderId)
+    return tonumber(string.match(holderId, '^[^;+]*%+(%d+)') or '')
 end
 
-local function clientIdOf(holder)
-    return string.match(holder, '^([^;]*):') or ''
+local function clientIdOf(holderId)
+    return string.match(holderId, '^([^;]*):') or ''
 end
 
 -- The value may be application data of any size.
@@ -84,10 +84,10 @@ local function truncatedLockValue()
 end
 
 -- How much longer the holder holds the lock or its reservation, in ms. Not positive if it holds neither.
-local function remainingTtl(holder)
-    if lockValue == SHARED_VALUE then return (redis.call('zscore', holdersKey, holder) or 0) - nowMs end
+local function remainingTtl(holderId)
+    if lockValue == SHARED_VALUE then return (redis.call('zscore', holdersKey, holderId) or 0) - nowMs end
     -- PTTL is -1 for a foreign lock without an expiry, which counts as held.
-    return lockValue == holder and math.abs(redis.call('pttl', lockKey)) or 0
+    return lockValue == holderId and math.abs(redis.call('pttl', lockKey)) or 0
 end
 
 local function isHeldExclusively()
@@ -95,9 +95,9 @@ local function isHeldExclusively()
 end
 
 -- Also removes expired shared holders, which must not be counted.
-local function canGrant(holder)
+local function canGrant(holderId)
     if not lockValue then return true end
-    local permits = lockValue == SHARED_VALUE and sharedLimitOf(holder)
+    local permits = lockValue == SHARED_VALUE and sharedLimitOf(holderId)
     if not permits then return false end
     redis.call('zremrangebyscore', holdersKey, 0, nowMs)
     -- An empty set under a shared lock key was deleted or evicted, so the number of holders is unknown.
@@ -112,14 +112,26 @@ local function syncSharedTtl()
     redis.call('pexpire', holdersKey, lastExpiry - nowMs)
 end
 
-local function grant(holder, ttl)
-    if not sharedLimitOf(holder) then return setLock(holder, ttl) end
-    redis.call('zadd', holdersKey, nowMs + ttl, holder)
+-- Puts a holder id into the lock. Use grant or reserve, which also update the queue.
+local function addHolder(holderId, ttl)
+    if not sharedLimitOf(holderId) then return setLock(holderId, ttl) end
+    redis.call('zadd', holdersKey, nowMs + ttl, holderId)
     syncSharedTtl()
 end
 
-local function hasReservation(holder)
-    return tonumber(redis.call('zscore', queueKey, holder) or 0) < 0
+local function grant(holderId, ttl)
+    redis.call('zrem', queueKey, holderId)
+    addHolder(holderId, ttl)
+end
+
+-- Keeps the lock for a waiter, which has to claim it in time.
+local function reserve(waiter)
+    addHolder(waiter, RESERVATION_TTL_MS)
+    redis.call('zadd', queueKey, -(nowMs + RESERVATION_TTL_MS), waiter)
+end
+
+local function hasReservation(holderId)
+    return tonumber(redis.call('zscore', queueKey, holderId) or 0) < 0
 end
 
 local function firstWaiter()
@@ -164,8 +176,7 @@ local function reserveForNextWaiters(limit, requester)
         if not isGrantable and not blocksRequester then return end
         if waiter == requester or notify(waiter) then
             if not isGrantable then return end
-            grant(waiter, RESERVATION_TTL_MS)
-            redis.call('zadd', queueKey, -(nowMs + RESERVATION_TTL_MS), waiter)
+            reserve(waiter)
             limit = limit - 1
         else
             redis.call('zrem', queueKey, waiter)
@@ -203,7 +214,7 @@ if redis.call('exists', KEYS[1], KEYS[2]) == 0 and not string.find(ARGV[1], '+',
     return time[1] * 1000000 + time[2]
 end
 ${HELPERS}
-local holder, ttl, ticket = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3] or '')
+local holderId, ttl, ticket = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3] or '')
 local willWait = ticket ~= nil
 
 local SWEEP_INTERVAL_MS = ${SWEEP_INTERVAL_MS}
@@ -222,7 +233,7 @@ local function sweepQueueIfDue()
         local waiter, score = entries[index], tonumber(entries[index + 1])
         if score % 1 == SILENT_MARK then
             redis.call('zrem', queueKey, waiter)
-        elseif score > 0 and waiter ~= holder then
+        elseif score > 0 and waiter ~= holderId then
             redis.call('zadd', queueKey, score + SILENT_MARK, waiter)
         end
     end
@@ -230,35 +241,34 @@ end
 
 local function contended()
     -- A semaphore has a permit as soon as its first lease expires.
-    local firstExpiry = (sharedLimitOf(holder) or 0) > 0 and redis.call('zrange', holdersKey, 0, 0, 'withscores')[2]
+    local firstExpiry = (sharedLimitOf(holderId) or 0) > 0 and redis.call('zrange', holdersKey, 0, 0, 'withscores')[2]
     local expiresIn = firstExpiry and math.max(firstExpiry - nowMs, 0) or redis.call('pttl', lockKey)
-    local position = ticket and redis.call('zrank', queueKey, holder) or 0
+    local position = ticket and redis.call('zrank', queueKey, holderId) or 0
     return { 'contended', ticket or 0, position, expiresIn, truncatedLockValue() }
 end
 
-local remaining = remainingTtl(holder)
+local remaining = remainingTtl(holderId)
 if remaining <= 0 then
-    if not willWait and not canGrant(holder) then return contended() end
+    if not willWait and not canGrant(holderId) then return contended() end
     -- Even a caller that will not wait passes through the queue, so that it cannot overtake a live waiter.
     if not willWait or ticket == ${NEW_TICKET} then ticket = nowMicros end
-    redis.call('zrem', queueKey, holder)
-    redis.call('zadd', queueKey, ticket, holder)
+    redis.call('zrem', queueKey, holderId)
+    redis.call('zadd', queueKey, ticket, holderId)
     sweepQueueIfDue()
-    reserveForNextWaiters(RESERVATION_BATCH, holder)
-    remaining = remainingTtl(holder)
+    reserveForNextWaiters(RESERVATION_BATCH, holderId)
+    remaining = remainingTtl(holderId)
 end
 
 if remaining <= 0 then
     local reply = contended()
-    if not willWait then redis.call('zrem', queueKey, holder) end
+    if not willWait then redis.call('zrem', queueKey, holderId) end
     return reply
 end
 
 -- Claiming a reservation sets the TTL. Any other request repeats an earlier one, and must not shorten the lease.
-if not hasReservation(holder) then ttl = math.max(ttl, remaining) end
-redis.call('zrem', queueKey, holder)
-grant(holder, ttl)
-if sharedLimitOf(holder) then reserveForNextWaiters(1) end
+if not hasReservation(holderId) then ttl = math.max(ttl, remaining) end
+grant(holderId, ttl)
+if sharedLimitOf(holderId) then reserveForNextWaiters(1) end
 return nowMicros
 `);
 
@@ -277,15 +287,14 @@ ${GRACE_PERIOD_HELPER}
 local grace = graceRemaining(ARGV[4], ARGV[5])
 if grace > 0 then return { 'grace', grace } end
 ${HELPERS}
-local previousHolder, holder, ttl = ARGV[1], ARGV[2], tonumber(ARGV[3])
+local previousHolderId, holderId, ttl = ARGV[1], ARGV[2], tonumber(ARGV[3])
 
 -- The new holder already holds the lock if this request is a repetition.
-local remaining = math.max(remainingTtl(previousHolder), remainingTtl(holder))
+local remaining = math.max(remainingTtl(previousHolderId), remainingTtl(holderId))
 -- Neither a reservation nor a released lock that minHoldTime retains can be transferred.
-if remaining <= 0 or hasReservation(previousHolder) then return 0 end
-if redis.call('zscore', holdersKey, previousHolder) then return 0 end
-redis.call('zrem', queueKey, previousHolder)
-grant(holder, math.max(ttl, remaining))
+if remaining <= 0 or hasReservation(previousHolderId) then return 0 end
+if redis.call('zscore', holdersKey, previousHolderId) then return 0 end
+grant(holderId, math.max(ttl, remaining))
 return nowMicros
 `);
 
@@ -313,14 +322,13 @@ if #KEYS == 1 then
     return mayReclaim() and redis.call('set', KEYS[1], ARGV[1], 'px', ARGV[2], 'nx') and 1 or 0
 end
 ${HELPERS}
-local holder, ttl = ARGV[1], tonumber(ARGV[2])
+local holderId, ttl = ARGV[1], tonumber(ARGV[2])
 
 redis.call('zremrangebyscore', holdersKey, 0, nowMs)
-local remaining = remainingTtl(holder)
-if remaining <= 0 and not (mayReclaim() and canGrant(holder)) then return 0 end
--- A stale snapshot may still list the holder as a waiter, and a reservation would then shorten its lease.
-redis.call('zrem', queueKey, holder)
-grant(holder, math.max(ttl, remaining))
+local remaining = remainingTtl(holderId)
+if remaining <= 0 and not (mayReclaim() and canGrant(holderId)) then return 0 end
+-- This also dequeues the holder: a stale snapshot may list it as a waiter, whose reservation would shorten the lease.
+grant(holderId, math.max(ttl, remaining))
 return 1
 `);
 
@@ -342,7 +350,7 @@ if (ARGV[2] or '0') == '0' and redis.call('get', KEYS[1]) == ARGV[1] and redis.c
 end
 ${GRACE_PERIOD_HELPER}
 ${HELPERS}
-local holder, retainFor = ARGV[1], tonumber(ARGV[2] or 0)
+local holderId, retainFor = ARGV[1], tonumber(ARGV[2] or 0)
 
 -- The caller is one of:
 --   a waiter                       leaves the queue
@@ -350,18 +358,18 @@ local holder, retainFor = ARGV[1], tonumber(ARGV[2] or 0)
 --   an exclusive holder            deletes the key, or shortens its expiry to retainFor
 --   the owner of a reservation     as a holder
 --   none of these                  changes nothing: the release is late or repeated
-local wasFirstWaiter = firstWaiter() == holder
-redis.call('zrem', queueKey, holder)
-local wasHeld = remainingTtl(holder) > 0
-local wasShared = redis.call('zrem', holdersKey, holder) == 1
-if wasHeld and wasShared and sharedLimitOf(holder) then
-    if retainFor > 0 then redis.call('zadd', holdersKey, nowMs + retainFor, holder) end
+local wasFirstWaiter = firstWaiter() == holderId
+redis.call('zrem', queueKey, holderId)
+local wasHeld = remainingTtl(holderId) > 0
+local wasShared = redis.call('zrem', holdersKey, holderId) == 1
+if wasHeld and wasShared and sharedLimitOf(holderId) then
+    if retainFor > 0 then redis.call('zadd', holdersKey, nowMs + retainFor, holderId) end
     syncSharedTtl()
 elseif wasHeld then
-    setLock(holder, retainFor)
+    setLock(holderId, retainFor)
     -- A retained key keeps its value, so record that the lock was released and can no longer be resumed.
-    if retainFor > 0 and string.find(holder, ';owner=', 1, true) then
-        redis.call('zadd', holdersKey, nowMs + retainFor, holder)
+    if retainFor > 0 and string.find(holderId, ';owner=', 1, true) then
+        redis.call('zadd', holdersKey, nowMs + retainFor, holderId)
         redis.call('pexpire', holdersKey, retainFor)
     end
 end
@@ -374,7 +382,7 @@ if nextWaiter and graceRemaining(ARGV[3]) <= 0 then
     if (wasHeld or wasFirstWaiter) and nextWaiter == firstWaiter() then notify(nextWaiter) end
 end
 -- A holder that could still reclaim its lock after a restart has not lost it.
-if not wasHeld and ARGV[3] and canGrant(holder) and graceRemaining(ARGV[3]) > 0 then return 1 end
+if not wasHeld and ARGV[3] and canGrant(holderId) and graceRemaining(ARGV[3]) > 0 then return 1 end
 return wasHeld and 1 or 0
 `,
     { hasIdempotentReply: false },

@@ -33,7 +33,7 @@ suite('Reference systems', () => {
         const [first, second] = [await openLock(settings), await openLock(settings)];
 
         const lease = await first.acquire(null, 'order', { ttl: TTL_MS });
-        assert.strictEqual(await first.withLock(lease, 'order', ({ holder }) => holder), lease.holder);
+        assert.strictEqual(await first.withLock(lease, 'order', ({ holderId }) => holderId), lease.holderId);
         await lease.renew(10 * TTL_MS);
         assert.isAbove(await client.pttl('order'), TTL_MS);
 
@@ -47,7 +47,7 @@ suite('Reference systems', () => {
         await client.pexpire('order', 1);
         const successor = await second.acquire(null, 'order', { timeout: Infinity });
         assert.isFalse(await lease.release());
-        assert.strictEqual(await client.get('order'), successor.holder);
+        assert.strictEqual(await client.get('order'), successor.holderId);
     });
 
     test('SETNX: excludes and is excluded by a plain SET NX client, with a password and a database number', async () => {
@@ -101,10 +101,10 @@ suite('Reference systems', () => {
         assert.isNotNull(await first.tryAcquire(null, 'stock', { owner: 'token-1', ttl: TTL_MS, autoRenew: false }));
         assert.isNull(await second.tryAcquire(null, 'stock', { owner: 'token-2' }));
 
-        assert.isFalse(await second.forceRelease(null, 'stock', 'token-2'));
+        assert.isFalse(await second.forceRelease(null, 'stock', { owner: 'token-2' }));
         assert.deepEqual(await storedKeys(), ['lock:stock']);
 
-        assert.isTrue(await second.forceRelease(null, 'stock', 'token-1'));
+        assert.isTrue(await second.forceRelease(null, 'stock', { owner: 'token-1' }));
         assert.isEmpty(await storedKeys());
     });
 });

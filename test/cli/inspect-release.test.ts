@@ -101,7 +101,7 @@ suite('redis-lock', () => {
         test("shows the holder's request, owner and id", async () => {
             const lease = await lock.acquire('request-7', 'order', { owner: 'job-1' });
             const [row] = parseTable((await cli('inspect', 'order')).stdout, 'MODE');
-            assert.include(row, { 'TRACE ID': 'request-7', OWNER: 'job-1', 'HOLDER ID': lease.holder });
+            assert.include(row, { 'TRACE ID': 'request-7', OWNER: 'job-1', 'HOLDER ID': lease.holderId });
         });
 
         test('reports a free key', async () => {
@@ -144,7 +144,7 @@ suite('redis-lock', () => {
         test('--holder releases only that holder', async () => {
             const stuck = await lock.acquire(null, 'order', { mode: 'shared' });
             await lock.acquire(null, 'order', { mode: 'shared', owner: 'healthy' });
-            assert.strictEqual((await cli('release', 'order', '--holder', stuck.holder)).exitCode, 0);
+            assert.strictEqual((await cli('release', 'order', '--holder', stuck.holderId)).exitCode, 0);
             const { holders } = await lock.inspect(null, 'order');
             assert.deepEqual(
                 holders.map((holder) => !holder.foreign && holder.owner),

@@ -70,7 +70,7 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
         const lease = await lock.acquire(null, ['b', 'a', 'c']);
         for (const key of ['a', 'b', 'c']) {
             assert.isNumber(lease.fencingTokenFor(key));
-            assert.deepEqual(await holderIds(rival, key), [lease.holder]);
+            assert.deepEqual(await holderIds(rival, key), [lease.holderId]);
         }
     });
 
@@ -98,7 +98,7 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
             locks.map(({ key }) => key),
             keys,
         );
-        for (const { holders } of locks) assert.nestedPropertyVal(holders, '0.id', lease.holder);
+        for (const { holders } of locks) assert.nestedPropertyVal(holders, '0.holderId', lease.holderId);
     });
 
     test('list matches whole keys against a glob pattern', async () => {
@@ -127,7 +127,7 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
         const { requestedAt, ...identity } = holder;
         assert.deepEqual(identity, {
             foreign: false,
-            id: lease.holder,
+            holderId: lease.holderId,
             host: hostname(),
             pid: process.pid,
             owner: 'job 7',
@@ -215,13 +215,13 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
 
             test('forceRelease by owner frees the key', async () => {
                 await lock.acquire(null, 'key', { mode, owner: 'job-1' });
-                assert.isTrue(await rival.forceRelease(null, 'key', 'job-1'));
+                assert.isTrue(await rival.forceRelease(null, 'key', { owner: 'job-1' }));
                 assert.isFalse(await isLocked(rival, 'key'));
             });
 
             test('forceRelease with the wrong owner frees nothing', async () => {
                 const lease = await lock.acquire(null, 'key', { mode, owner: 'job-1' });
-                assert.isFalse(await rival.forceRelease(null, 'key', 'job-2'));
+                assert.isFalse(await rival.forceRelease(null, 'key', { owner: 'job-2' }));
                 assert.isTrue(await lease.release());
             });
 
@@ -229,7 +229,7 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
                 const lease = await lock.acquire(null, 'key', { mode, ttl: 1500 });
                 const waiter = rival.acquire(null, 'key', WAIT);
                 await queued('key', 1);
-                assert.isTrue(await rival.forceRelease(null, 'key', lease.holder));
+                assert.isTrue(await rival.forceRelease(null, 'key', { holderId: lease.holderId }));
                 assert.isAbove((await waiter).fencingToken, lease.fencingToken);
                 await waitFor(() => lease.signal.aborted);
                 assert.isFalse(await lease.release());
@@ -265,7 +265,7 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
         const readers = [await lock.acquire(null, 'key', SHARED), await rival.acquire(null, 'key', SHARED)];
         assert.sameMembers(
             await holderIds(lock, 'key'),
-            readers.map(({ holder }) => holder),
+            readers.map(({ holderId }) => holderId),
         );
     });
 
@@ -328,9 +328,9 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
 
         test('takes over the lock with a new holder id and a higher fencing token', async () => {
             const resumed = await resume();
-            assert.notStrictEqual(resumed.holder, original.holder);
+            assert.notStrictEqual(resumed.holderId, original.holderId);
             assert.isAbove(resumed.fencingToken, original.fencingToken);
-            assert.deepEqual(await holderIds(lock, 'key'), [resumed.holder]);
+            assert.deepEqual(await holderIds(lock, 'key'), [resumed.holderId]);
         });
 
         test('succeeds exactly once among concurrent calls', async () => {
@@ -390,7 +390,7 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
 
         test('keeps the owner, so that forceRelease still works', async () => {
             await resume();
-            assert.isTrue(await lock.forceRelease(null, 'key', OWNER));
+            assert.isTrue(await lock.forceRelease(null, 'key', { owner: OWNER }));
         });
 
         test('bypasses waiters, which are served after its release', async () => {

@@ -76,7 +76,7 @@ suite('Redlock', () => {
         test('a renewal restores the key on it', async () => {
             const lease = await lock.acquire(null, 'key');
             await waitFor(() => nodes[2].client.del('key'));
-            await waitFor(() => nodes[2].client.get('key'), lease.holder);
+            await waitFor(() => nodes[2].client.get('key'), lease.holderId);
         });
 
         test('inspect reports a holder whose majority includes an unreachable node', async () => {
@@ -84,13 +84,13 @@ suite('Redlock', () => {
             for (const { client } of nodes) await waitFor(() => client.persist('key'));
             await nodes[0].client.del('key');
             await proxy.stop();
-            assert.nestedPropertyVal(await lock.inspect(null, 'key'), 'holders.0.id', lease.holder);
+            assert.nestedPropertyVal(await lock.inspect(null, 'key'), 'holders.0.holderId', lease.holderId);
         });
 
         test('forceRelease by holder id clears a leftover key on a minority', async () => {
-            const { holder } = await lock.withLock(null, 'other', (lease) => lease);
-            await nodes[0].client.set('key', holder);
-            await lock.forceRelease(null, 'key', holder);
+            const { holderId } = await lock.withLock(null, 'other', (lease) => lease);
+            await nodes[0].client.set('key', holderId);
+            await lock.forceRelease(null, 'key', { holderId });
             assert.strictEqual(await nodes[0].client.exists('key'), 0);
         });
 
@@ -205,10 +205,10 @@ suite('Redlock', () => {
         // Each connection must reconnect to its own node.
         for (const { client } of nodes) await client.call('CLIENT', 'KILL', 'TYPE', 'normal');
         const lease = await lock.acquire(null, 'key');
-        for (const { client } of nodes) await waitFor(() => client.get('key'), lease.holder);
+        for (const { client } of nodes) await waitFor(() => client.get('key'), lease.holderId);
         for (const { client } of nodes) {
             await client.del('key');
-            await waitFor(() => client.get('key'), lease.holder);
+            await waitFor(() => client.get('key'), lease.holderId);
         }
         assert.isTrue(await lease.release());
     });

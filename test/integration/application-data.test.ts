@@ -88,14 +88,15 @@ suite('Application data in the same database', () => {
         });
 
         test('survives forceRelease with anything but its exact value', async () => {
-            for (const owner of ['alice', SESSION.slice(0, -1), `${SESSION} `, '*', 'undefined']) {
-                assert.isFalse(await lock.forceRelease(null, 'session:42', owner));
+            for (const foreignValue of ['alice', SESSION.slice(0, -1), `${SESSION} `, '*', 'undefined']) {
+                assert.isFalse(await lock.forceRelease(null, 'session:42', { foreignValue }));
             }
+            assert.isFalse(await lock.forceRelease(null, 'session:42', { owner: SESSION }));
             await assertIntact();
         });
 
         test('is removed by forceRelease with its exact value', async () => {
-            assert.isTrue(await lock.forceRelease(null, 'session:42', SESSION));
+            assert.isTrue(await lock.forceRelease(null, 'session:42', { foreignValue: SESSION }));
             assert.strictEqual(await redis.client.exists('session:42'), 0);
         });
     });
@@ -107,7 +108,7 @@ suite('Application data in the same database', () => {
     ] as const) {
         test(`forceRelease removes a foreign value ${description}`, async () => {
             await redis.client.set('key', value);
-            assert.isTrue(await lock.forceRelease(null, 'key', value));
+            assert.isTrue(await lock.forceRelease(null, 'key', { foreignValue: value }));
             assert.isEmpty(await redis.client.keys('*'));
         });
     }

@@ -106,7 +106,7 @@ suite('Connection telemetry', () => {
             for (const pattern of [RESTORED, /"key" was lost/, /Gained/]) await waitForLines(pattern);
             await lock.close(null);
 
-            const clientNonce = lease.holder.split(':')[2] ?? assert.fail(lease.holder);
+            const clientNonce = lease.holderId.split(':')[2] ?? assert.fail(lease.holderId);
             assert.isEmpty(recorder.linesMatching(new RegExp(`secret|${clientNonce}`)));
         });
     });

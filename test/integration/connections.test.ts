@@ -144,7 +144,7 @@ suite('Connections', () => {
                     const lease = await lock.acquire(null, 'key');
                     const nextLease = lock.acquire(null, 'key');
                     await redis.client.select(3);
-                    assert.strictEqual(await redis.client.get('key'), lease.holder);
+                    assert.strictEqual(await redis.client.get('key'), lease.holderId);
                     await lease.release();
                     assert.isTrue(await (await nextLease).release());
                 });

@@ -44,8 +44,8 @@ suite('Errors', () => {
 
         // The error reaches HTTP clients, and either the owner or the holder id is enough for forceRelease.
         test("hides the holder's id, owner and trace id", async () => {
-            const { holder } = await lock.acquire('secret-trace', 'key', { owner: 'secret-owner' });
-            const clientId = /[0-9a-f]{16}/.exec(holder)?.[0] ?? assert.fail(holder);
+            const { holderId } = await lock.acquire('secret-trace', 'key', { owner: 'secret-owner' });
+            const clientId = /[0-9a-f]{16}/.exec(holderId)?.[0] ?? assert.fail(holderId);
             for (const client of [lock, await openLock(redis.settings)]) {
                 const error = await assertRejects(client.acquire(null, 'key', { timeout: 0 }), 'LOCK_TIMEOUT');
                 const output = JSON.stringify(error) + inspect(error, { depth: 20 });

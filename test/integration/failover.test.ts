@@ -53,9 +53,9 @@ suite('A failover, by default', () => {
 
     test('neither a release with minHoldTime nor a forced release is repeated', async () => {
         // A waiter whose reservation is force-released acquires the lock later, under the same holder id.
-        const { holder } = await lock.acquire(null, 'forced', { autoRenew: false });
-        await lock.forceRelease(null, 'forced', holder);
-        await pair.primary.client.set('forced', holder);
+        const { holderId } = await lock.acquire(null, 'forced', { autoRenew: false });
+        await lock.forceRelease(null, 'forced', { holderId });
+        await pair.primary.client.set('forced', holderId);
         await lock.withLock(null, 'retained', { minHoldTime: HOUR }, () => undefined);
         const last = await lock.acquire(null, 'last');
         await pair.primary.waitForReplica();
@@ -84,14 +84,14 @@ suite('A failover with options.replicas', () => {
         pair.replicationLink.delay(100);
         const lease = await lock.acquire(null, 'key');
         await pair.crashAndFailOver();
-        assert.strictEqual(await pair.replica.client.get('key'), lease.holder);
+        assert.strictEqual(await pair.replica.client.get('key'), lease.holderId);
     });
 
     test('a lock survives a planned failover to a lagging replica', async () => {
         pair.replicationLink.delay(100);
         const lease = await lock.acquire(null, 'key');
         await pair.switchOver();
-        assert.strictEqual(await pair.replica.client.get('key'), lease.holder);
+        assert.strictEqual(await pair.replica.client.get('key'), lease.holderId);
         assert.isTrue(await lease.release());
     });
 
@@ -122,8 +122,8 @@ suite('A failover with options.replicas', () => {
         const acquiring = lock.acquire(null, 'key');
         await waitFor(async () => (await waitCalls(pair.primary)) > waitsBefore + 1);
         pair.replicationLink.heal();
-        const { holder } = await acquiring;
-        assert.strictEqual(await pair.replica.client.get('key'), holder);
+        const { holderId } = await acquiring;
+        assert.strictEqual(await pair.replica.client.get('key'), holderId);
     });
 
     test('an unacknowledged resume hands the lock back, so that it can be resumed again', async () => {
@@ -206,6 +206,6 @@ suite('options.replicas in a Cluster', () => {
         const lease = await lock.acquire(null, '{key}:survivor');
         await primary.kill();
         await replica.client.cluster('FAILOVER', 'TAKEOVER');
-        await waitFor(() => replica.client.get('{key}:survivor').catch(() => null), lease.holder);
+        await waitFor(() => replica.client.get('{key}:survivor').catch(() => null), lease.holderId);
     });
 });

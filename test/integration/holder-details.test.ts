@@ -32,7 +32,7 @@ suite('Holder details', () => {
             const { requestedAt, ...details } = holders[0] ?? assert.fail('The key has no holder.');
             assert.deepEqual(details, {
                 foreign: false,
-                id: lease.holder,
+                holderId: lease.holderId,
                 host: hostname(),
                 pid: process.pid,
                 owner: 'job 7',
@@ -89,7 +89,7 @@ suite('Holder details', () => {
                 const expected = { traceId: traceId.slice(0, 128), owner: undefined, mode: 'exclusive' as const };
                 assert.include((await holdersOf('key'))[0], expected);
                 assert.isNull(await observer.tryAcquire(null, 'key', { mode: 'shared' }));
-                assert.isFalse(await observer.forceRelease(null, 'key', 'admin'));
+                assert.isFalse(await observer.forceRelease(null, 'key', { owner: 'admin' }));
                 assert.isTrue(await lease.release());
             });
         }
@@ -108,7 +108,7 @@ suite('Holder details', () => {
             test(`reveals neither the id, the owner nor the trace id of a holder in ${mode} mode`, async () => {
                 const lease = await lock.acquire('secret-trace', 'key', { owner: 'secret-owner', mode });
                 const error = await assertRejects(observer.acquire(null, 'key', { timeout: 0 }), 'LOCK_TIMEOUT');
-                const clientNonce = lease.holder.split(':')[2] ?? assert.fail(lease.holder);
+                const clientNonce = lease.holderId.split(':')[2] ?? assert.fail(lease.holderId);
                 assert.notMatch(inspect(error, { depth: 10, showHidden: true }), new RegExp(`secret|${clientNonce}`));
             });
         }

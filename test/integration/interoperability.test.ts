@@ -68,7 +68,7 @@ suite('Interoperability with SET NX locks', () => {
         await redis.client.set('key', FOREIGN_TOKEN);
         const waiter = lock.acquire(null, 'key');
         await waitForWaiters(lock, 'key', 1);
-        assert.isTrue(await lock.forceRelease(null, 'key', FOREIGN_TOKEN));
+        assert.isTrue(await lock.forceRelease(null, 'key', { foreignValue: FOREIGN_TOKEN }));
         await waiter;
     });
 
@@ -119,7 +119,7 @@ suite('Interoperability with SET NX locks', () => {
             () => lock.tryAcquireLock(null, 'key', TTL_MS),
             () => lock.acquire(null, 'key'),
             () => lock.inspect(null, 'key'),
-            () => lock.forceRelease(null, 'key', 'owner'),
+            () => lock.forceRelease(null, 'key', { owner: 'owner' }),
         ]) {
             assert.include((await assertRejects(call(), 'SERVER_REFUSED')).message, 'wrong kind of value');
         }

@@ -67,7 +67,7 @@ suite('Leader election', () => {
             assert.strictEqual(running, 1);
             const lease = terms[term] ?? assert.fail();
             assert.isAbove(lease.fencingToken, terms[term - 1]?.fencingToken ?? 0);
-            await rival.forceRelease(null, 'key', lease.holder);
+            await rival.forceRelease(null, 'key', { holderId: lease.holderId });
         }
         await waitFor(() => terms.length, 4);
     });

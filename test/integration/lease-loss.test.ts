@@ -61,7 +61,7 @@ suite('Lease loss', () => {
             await injectFault();
             await waitForLoss(lease);
             assert.isBelow(performance.now(), deadline);
-            assert.notStrictEqual(await redis.client.get('key'), lease.holder, 'the renewal recreated the lock');
+            assert.notStrictEqual(await redis.client.get('key'), lease.holderId, 'the renewal recreated the lock');
             assert.isFalse(await lease.release());
         });
     }

@@ -24,7 +24,7 @@ suite('Leases', () => {
     test('`await using` releases a lease at the end of its block', async () => {
         {
             await using lease = await lock.acquire(null, 'key');
-            assert.strictEqual(await redis.client.get('key'), lease.holder);
+            assert.strictEqual(await redis.client.get('key'), lease.holderId);
         }
         assert.isEmpty(await redis.client.keys('*'));
     });
@@ -62,7 +62,7 @@ suite('Leases', () => {
 
     test('a delayed duplicate of the acquire request does not shorten a lease', async () => {
         const lease = await lock.acquire(null, 'key', { ttl: 60_000, autoRenew: false });
-        await redis.client.eval(ACQUIRE.text, 3, 'key', queueKey('key'), holdersKey('key'), lease.holder, 100);
+        await redis.client.eval(ACQUIRE.text, 3, 'key', queueKey('key'), holdersKey('key'), lease.holderId, 100);
         assert.isAbove(await redis.client.pttl('key'), 40_000);
     });
 
@@ -85,8 +85,8 @@ suite('Leases', () => {
     test('forceRelease finds a lease by its exact owner', async () => {
         const owner = `作业 ${'七'.repeat(97)}`;
         const lease = await lock.acquire(null, 'key', { owner });
-        assert.isFalse(await rival.forceRelease(null, 'key', '作业'));
-        assert.isTrue(await rival.forceRelease(null, 'key', owner));
+        assert.isFalse(await rival.forceRelease(null, 'key', { owner: '作业' }));
+        assert.isTrue(await rival.forceRelease(null, 'key', { owner }));
         assert.isFalse(await lease.release());
     });
 

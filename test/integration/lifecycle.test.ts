@@ -249,7 +249,7 @@ suite('Lifecycle', () => {
                 await once(lease.signal, 'abort');
                 assert.propertyVal(lease.signal.reason, 'code', 'CLOSED');
                 await assertRejects(lock.tryAcquire(null, 'next'), 'CLOSED');
-                assert.strictEqual(await lock.withLock(lease, 'next', () => redis.client.get('key')), lease.holder);
+                assert.strictEqual(await lock.withLock(lease, 'next', () => redis.client.get('key')), lease.holderId);
                 lease.assertHeld();
                 isFinished = true;
             });

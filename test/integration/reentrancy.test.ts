@@ -82,7 +82,7 @@ suite('Reentrancy', () => {
                 const outer = await lock.acquire(null, 'key');
                 const release = await enter(wrap(outer));
                 await outer.release();
-                assert.strictEqual(await redis.client.get('key'), outer.holder);
+                assert.strictEqual(await redis.client.get('key'), outer.holderId);
                 await release();
                 assert.isTrue(await isFree());
             });
@@ -90,7 +90,7 @@ suite('Reentrancy', () => {
             test('re-enters synchronously, so an immediate outer release cannot free the key', async () => {
                 const outer = await lock.acquire(null, 'key');
                 const [release] = await Promise.all([enter(outer), outer.release()]);
-                assert.strictEqual(await redis.client.get('key'), outer.holder);
+                assert.strictEqual(await redis.client.get('key'), outer.holderId);
                 await release();
             });
 
@@ -113,7 +113,7 @@ suite('Reentrancy', () => {
             test('treats a cleanly released lease as an ordinary context', async () => {
                 const released = await lock.withLock(null, 'key', (lease) => lease);
                 const release = await enter(released);
-                assert.notInclude([null, released.holder], await redis.client.get('key'));
+                assert.notInclude([null, released.holderId], await redis.client.get('key'));
                 await release();
             });
 
@@ -158,7 +158,7 @@ suite('Reentrancy', () => {
             await lock.acquireLock(outer, 'key', 300, 0);
             await outer.release();
             await waitFor(isFree);
-            assert.notStrictEqual((await lock.acquire(outer, 'key')).holder, outer.holder);
+            assert.notStrictEqual((await lock.acquire(outer, 'key')).holderId, outer.holderId);
         });
 
         test('a cleanly released lease is not lost by the late release of a nested acquireLock', async () => {
@@ -222,14 +222,14 @@ suite('Reentrancy', () => {
             const inner = await lock.acquire(outer, 'b');
             assert.notStrictEqual(inner, outer);
             assert.deepEqual(inner.keys, ['b']);
-            assert.strictEqual(inner.holder, outer.holder);
+            assert.strictEqual(inner.holderId, outer.holderId);
             assert.strictEqual(inner.fencingToken, outer.fencingTokenFor('b'));
         });
 
         test('can re-enter the other keys of its grant', async () => {
             const outer = await lock.acquire(null, ['a', 'b']);
             const inner = await lock.acquire(outer, 'b');
-            assert.strictEqual((await lock.tryAcquire(inner, 'a'))?.holder, outer.holder);
+            assert.strictEqual((await lock.tryAcquire(inner, 'a'))?.holderId, outer.holderId);
         });
 
         test("reads values from its own call's context", async () => {
@@ -245,8 +245,8 @@ suite('Reentrancy', () => {
             const outer = await lock.acquire(null, 'key');
             const middle = await lock.acquire(wrap(outer), 'middle');
             const inner = await lock.acquire(wrap(middle), 'key');
-            assert.strictEqual(inner.holder, outer.holder);
-            assert.strictEqual((await lock.tryAcquire(wrap(inner), 'middle'))?.holder, middle.holder);
+            assert.strictEqual(inner.holderId, outer.holderId);
+            assert.strictEqual((await lock.tryAcquire(wrap(inner), 'middle'))?.holderId, middle.holderId);
             assert.isNull(await lock.tryAcquire(outer, 'middle'));
         });
 
@@ -268,7 +268,7 @@ suite('Reentrancy', () => {
         test('still re-enters after its release, while the grant is held', async () => {
             const outer = await lock.acquire(null, 'key');
             const released = await lock.withLock(outer, 'key', (inner) => inner);
-            assert.strictEqual((await lock.tryAcquire(released, 'key'))?.holder, outer.holder);
+            assert.strictEqual((await lock.tryAcquire(released, 'key'))?.holderId, outer.holderId);
         });
 
         test('consumes no permit', async () => {
@@ -285,7 +285,7 @@ suite('Reentrancy', () => {
         ] as const) {
             test(`may be ${description}`, async () => {
                 const outer = await lock.acquire(null, 'key', outerOptions);
-                assert.strictEqual((await lock.tryAcquire(outer, 'key', options))?.holder, outer.holder);
+                assert.strictEqual((await lock.tryAcquire(outer, 'key', options))?.holderId, outer.holderId);
             });
         }
     });

@@ -135,40 +135,40 @@ suite('A restart with options.grace_period', () => {
     });
 
     test('the holder loses the lock if the snapshot restores an earlier holder', async () => {
-        const { holder } = await lock.withLock(null, 'key', (earlier) => earlier);
+        const { holderId } = await lock.withLock(null, 'key', (earlier) => earlier);
         const other = await open();
         const { signal } = await other.acquire(null, 'key');
         await lock.close(null);
-        await restart(({ client }) => client.set('key', holder, 'PX', HOUR));
+        await restart(({ client }) => client.set('key', holderId, 'PX', HOUR));
         await waitFor(() => signal.aborted);
         assert.match(String(signal.reason), /no longer has it/);
     });
 
     test('a wait queue in the snapshot does not displace the holder', async () => {
-        const { holder: waiter } = await lock.acquire(null, 'other', { autoRenew: false });
+        const { holderId: waiter } = await lock.acquire(null, 'other', { autoRenew: false });
         await lock.withLock(null, 'key', () => undefined);
         // Releases are repeated in order, so this one shows that the previous one has been.
         const released = await lock.withLock(null, 'released', (marker) => marker);
         const lease = await lock.acquire(null, 'key', { autoRenew: false });
         // The waiter is not known to be dead, so the repeated release would reserve the lock for it.
         const restarted = await restart(({ client }) =>
-            Promise.all([client.zadd(queueKey('key'), 1, waiter), client.set('released', released.holder)]),
+            Promise.all([client.zadd(queueKey('key'), 1, waiter), client.set('released', released.holderId)]),
         );
         await waitFor(() => restarted.client.exists('released'), 0);
         await lease.renew();
-        assert.strictEqual(await restarted.client.get('key'), lease.holder);
+        assert.strictEqual(await restarted.client.get('key'), lease.holderId);
     });
 
     test('a reclaimed shared lock leaves the restored wait queue, where a reservation would shorten it', async () => {
         const lease = await lock.acquire(null, 'key', { mode: 'shared' });
-        const restarted = await restart(({ client }) => client.zadd(queueKey('key'), 1, lease.holder));
+        const restarted = await restart(({ client }) => client.zadd(queueKey('key'), 1, lease.holderId));
         await waitFor(() => restarted.client.exists('key'));
         assert.strictEqual(await restarted.client.exists(queueKey('key')), 0);
     });
 
     test('resume does not take over a lock during the grace period', async () => {
-        const { holder } = await lock.acquire(null, 'key', { owner: 'job', autoRenew: false });
-        await restart(({ client }) => client.set('key', holder, 'PX', HOUR));
+        const { holderId } = await lock.acquire(null, 'key', { owner: 'job', autoRenew: false });
+        await restart(({ client }) => client.set('key', holderId, 'PX', HOUR));
         const worker = await open({ 'options.grace_period': HOUR });
         assert.include((await assertRejects(worker.resume(null, 'key', 'job'))).message, 'options.grace_period');
     });

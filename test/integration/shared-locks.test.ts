@@ -39,7 +39,7 @@ suite('Shared locks and semaphores', () => {
         await waitForWaiters(rival, 'key', 1);
         await child.kill();
         const successor = await waiter;
-        assert.sameMembers(await holderIds(rival, 'key'), [survivor.holder, successor.holder]);
+        assert.sameMembers(await holderIds(rival, 'key'), [survivor.holderId, successor.holderId]);
         assert.isTrue(await survivor.release());
     });
 

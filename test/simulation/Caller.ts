@@ -236,7 +236,7 @@ export class Caller {
         const request = { keys: key, limit, options: { ...limitOptions(limit), timeout: 300 }, requestedAt: time.now };
         await this.#callWith(random.pick(NESTED_METHODS), outer, request, async (nested) => {
             if (isReentrant && !wasHeld) this.#checker.reportViolation(`a lost lease re-entered lock ${key}`);
-            if (isReentrant !== (nested.holder === outer.holder)) {
+            if (isReentrant !== (nested.holderId === outer.holderId)) {
                 this.#checker.reportViolation(`a nested call did not share the grant of lock ${key}`);
             }
             if (isReentrant) outerSection.handles.push(nested);

@@ -174,8 +174,8 @@ export class InvariantChecker {
         if (this.#simulator.faultLevel === 'severe' || lease === undefined || wasClientStopped(hold)) return;
         const [, , holdersKey] = scriptKeysFor(key);
         for (const { redis } of this.#simulator.servers) {
-            const sharedExpiry = Number(redis.call('zscore', holdersKey, lease.holder));
-            if (redis.call('get', key) === lease.holder || sharedExpiry > this.#simulator.time.now) {
+            const sharedExpiry = Number(redis.call('zscore', holdersKey, lease.holderId));
+            if (redis.call('get', key) === lease.holderId || sharedExpiry > this.#simulator.time.now) {
                 this.reportViolation(`lock ${key} is still in Redis after its release`);
             }
         }

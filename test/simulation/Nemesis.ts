@@ -124,7 +124,7 @@ export class Nemesis {
         // The release can take effect at any time until its reply arrives, or even later if the request fails.
         this.#checker.beginRevocation();
         const revoke = (): void => this.#checker.revokeGrants();
-        const released = lock.forceRelease(null, key, holder.id);
+        const released = lock.forceRelease(null, key, { holderId: holder.holderId });
         await released.then(revoke, () => this.#simulator.time.after(MAX_REQUEST_DELAY_MS, revoke, null));
     }
 

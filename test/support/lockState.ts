@@ -4,7 +4,7 @@ import { waitFor } from './waitFor';
 /** Lists the holder ids of a key, with `'foreign'` for a value that this library did not write. */
 export async function holderIds(lock: RedisLock, key: string): Promise<string[]> {
     const { holders } = await lock.inspect(null, key);
-    return holders.map((holder) => (holder.foreign ? 'foreign' : holder.id));
+    return holders.map((holder) => (holder.foreign ? 'foreign' : holder.holderId));
 }
 
 export async function isLocked(lock: RedisLock, key: string): Promise<boolean> {

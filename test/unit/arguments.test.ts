@@ -59,7 +59,7 @@ suite('Argument validation', () => {
         tryAcquire: (context, key) => lock.tryAcquire(context, key),
         withLock: (context, key) => lock.withLock(context, key, unreachable),
         resume: (context, key) => lock.resume(context, key, 'job-1'),
-        forceRelease: (context, key) => lock.forceRelease(context, key, 'job-1'),
+        forceRelease: (context, key) => lock.forceRelease(context, key, { owner: 'job-1' }),
         inspect: (context, key) => lock.inspect(context, key),
     };
 
@@ -115,7 +115,13 @@ suite('Argument validation', () => {
         ['several keys in acquireLock', () => lock.acquireLock(null, ['a', 'b'] as never, 1000), /key/],
         ['several keys in resume', () => lock.resume(null, ['a', 'b'] as never, 'job-1'), /key/],
         ['a missing callback', () => lock.withLock(null, 'key', undefined as never), /must be a function/],
-        ['forceRelease without an owner', () => lock.forceRelease(null, 'held', ''), /owner/],
+        ['forceRelease without an owner', () => lock.forceRelease(null, 'held', { owner: '' }), /^holder must/],
+        ['forceRelease with a bare string', () => lock.forceRelease(null, 'held', 'job' as never), /^holder must/],
+        [
+            'forceRelease with an owner as the id',
+            () => lock.forceRelease(null, 'held', { holderId: 'job' }),
+            /^holderId/,
+        ],
         ['resume without an owner', () => lock.resume(null, 'held', ''), /owner/],
         ['resume in shared mode', () => lock.resume(null, 'held', 'job-1', { mode: 'shared' } as object), /mode/],
         ['resume with permits', () => lock.resume(null, 'held', 'job-1', { permits: 2 } as object), /permits/],
@@ -142,7 +148,7 @@ suite('Argument validation', () => {
     for (const [method, call] of Object.entries(callsWithOptions)) {
         test(`${method} with an aborted signal throws LOCK_ABORTED and acquires nothing`, async () => {
             await assertRejects(call({ signal: AbortSignal.abort() }), 'LOCK_ABORTED');
-            assert.deepEqual(await holderIds(lock, 'held'), [outer.holder]);
+            assert.deepEqual(await holderIds(lock, 'held'), [outer.holderId]);
             await outer.release();
             for (const key of ['key', 'held']) assert.isFalse(await isLocked(lock, key));
         });

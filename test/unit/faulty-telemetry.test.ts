@@ -39,7 +39,7 @@ for (const [description, overrides] of FAULTS) {
 
         test('a loss is still signalled', async () => {
             const lease = await lock.acquire(null, 'key', { ttl: 300 });
-            await lock.forceRelease(null, 'key', lease.holder);
+            await lock.forceRelease(null, 'key', { holderId: lease.holderId });
             await waitFor(() => lease.signal.aborted);
             assert.propertyVal(lease.signal.reason, 'code', 'LOCK_LOST');
         });

@@ -28,7 +28,7 @@ function formatLock({ key, holders, waiters, expiresIn }: LockInfo): string {
     if (holders.length === 0) return summarize('free', EMPTY_CELL);
 
     const rows = holders.flatMap((holder) =>
-        holder.foreign ? [] : [[...holderCells(holder), holder.owner || EMPTY_CELL, holder.id]],
+        holder.foreign ? [] : [[...holderCells(holder), holder.owner || EMPTY_CELL, holder.holderId]],
     );
     const expiry = formatExpiry(expiresIn);
     if (rows.length === 0) return [summarize('held by a foreign holder', expiry), FOREIGN_NOTE].join('\n\n');

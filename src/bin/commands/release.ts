@@ -27,7 +27,9 @@ export async function release(store: LockStore, key: string, options: ReleaseOpt
     }
 
     if (options.holder !== undefined) {
-        const selected = ownHolders.filter(({ id, owner }) => id === options.holder || owner === options.holder);
+        const selected = ownHolders.filter(
+            ({ holderId, owner }) => holderId === options.holder || owner === options.holder,
+        );
         if (selected.length === 0) return fail(`Lock "${key}" is not held by that holder or owner.`);
         return releaseHolders(store, key, selected);
     }
@@ -39,7 +41,7 @@ export async function release(store: LockStore, key: string, options: ReleaseOpt
 async function releaseHolders(store: LockStore, key: string, holders: readonly LockHolder[]): Promise<number> {
     const rows: string[][] = [];
     for (const holder of holders) {
-        if (await forceRelease(store, key, holder.id)) rows.push(holderCells(holder));
+        if (await forceRelease(store, key, { holderId: holder.holderId })) rows.push(holderCells(holder));
     }
     if (rows.length === 0) print(`Lock "${key}" was released in the meantime.`);
     else print(`Released lock "${key}" from:\n\n${formatTable([HOLDER_HEADERS, ...rows])}`);
