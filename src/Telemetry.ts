@@ -3,8 +3,7 @@ import { Descriptor } from 'pip-services4-components-node';
 import type { IContext, IReferences } from 'pip-services4-components-node';
 import { asContext } from './context';
 import type { LockContext } from './context';
-import { errorCode } from './errors';
-import { formatKeys } from './keys';
+import { errorCode, formatKeys } from './errors';
 
 // The parts of the toolkit's ILogger, ICounters and ITracer that we use. Declared here to avoid a dependency on
 // pip-services4-observability-node.

@@ -27,10 +27,3 @@ export function normalizeKeys(keys: LockKeys): readonly string[] {
     for (const key of distinct) validateKey(key);
     return distinct;
 }
-
-/** Formats keys for a message: `"a"`, or `"a" (and 2 more keys)`. */
-export function formatKeys(keys: readonly string[]): string {
-    const first = JSON.stringify(keys[0]);
-    const more = keys.length - 1;
-    return more > 0 ? `${first} (and ${more} more ${more === 1 ? 'key' : 'keys'})` : first;
-}

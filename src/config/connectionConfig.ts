@@ -2,7 +2,7 @@
 import { ConfigParams } from 'pip-services4-components-node';
 import type { IContext, IReferences } from 'pip-services4-components-node';
 import { ConnectionResolver, CredentialResolver } from 'pip-services4-config-node';
-import { badOption, lockError } from '../errors';
+import { badOption, lookupError, noConnectionError, noCredentialError } from '../errors';
 import { formatAddress, readEndpoint } from './Endpoint';
 import type { Endpoint } from './Endpoint';
 import { namesInSection, readText } from './settings';
@@ -49,17 +49,13 @@ export async function resolveEndpoints(
 ): Promise<[Endpoint, ...Endpoint[]]> {
     const resolver = new ConnectionResolver(withConnectionSection(config), references);
     const configured = resolver.getAll();
-    const resolved = await resolver.resolveAll(context);
+    const resolved = await lookUp('discovery service', () => resolver.resolveAll(context));
     if (resolved.length < configured.length) {
-        const keys = configured.flatMap((connection) => connection.getDiscoveryKey() ?? []);
-        throw lockError('NO_CONNECTION', `Discovery cannot resolve connection.discovery_key ${keys.join(', ')}.`);
+        throw noConnectionError(configured.flatMap((connection) => connection.getDiscoveryKey() ?? []));
     }
     const [tlsOption] = namesInSection(config, 'options.tls');
     const [first, ...others] = resolved.map((connection) => readEndpoint(connection, settings, tlsOption));
-    if (first === undefined) {
-        const remedy = 'Set connection.host, connection.uri or connection.discovery_key.';
-        throw lockError('NO_CONNECTION', `No Redis connection is configured. ${remedy}`);
-    }
+    if (first === undefined) throw noConnectionError([]);
     validateTopology([first, ...others], settings.topology);
     return [first, ...others];
 }
@@ -70,22 +66,28 @@ export async function resolveCredentials(
     references: IReferences | undefined,
     context: IContext,
 ): Promise<Credentials> {
-    const lookUp = async (section: string): Promise<(string | undefined)[]> => {
+    const resolveSection = async (section: string): Promise<(string | undefined)[]> => {
         const sections = new ConfigParams();
         sections.addSection('credential', config.getSection(section));
         sections.addSection('credentials', config.getSection(`${section}s`));
         const resolver = new CredentialResolver(withoutBlankValues(sections), references);
-        const credential = await resolver.lookup(context);
-        if (credential === null && resolver.getAll().length > 0) {
-            throw lockError('NO_CREDENTIAL', `No credential store can resolve ${section}.store_key.`);
-        }
+        const credential = await lookUp('credential store', () => resolver.lookup(context));
+        if (credential === null && resolver.getAll().length > 0) throw noCredentialError(section);
         return [credential?.getUsername(), credential?.getPassword()];
     };
-    const [username, password] = await lookUp('credential');
-    const [sentinelUsername, sentinelPassword] = await lookUp('sentinel_credential');
+    const [username, password] = await resolveSection('credential');
+    const [sentinelUsername, sentinelPassword] = await resolveSection('sentinel_credential');
     // Unset values must not override the credentials in a URI.
     const entries = Object.entries({ username, password, sentinelUsername, sentinelPassword });
     return Object.fromEntries(entries.filter(([, value]) => value));
+}
+
+async function lookUp<T>(service: Parameters<typeof lookupError>[0], request: () => Promise<T>): Promise<T> {
+    try {
+        return await request();
+    } catch (error) {
+        throw lookupError(service, error);
+    }
 }
 
 function validateName(config: ConfigParams, name: string): void {

@@ -1,5 +1,5 @@
 import type { Settings } from '../config/settings';
-import { lockError } from '../errors';
+import { serverError } from '../errors';
 import { monotonicNow } from '../time';
 
 /** Long enough for auto-renewing holders to reconnect after a restart and learn that their locks are gone. */
@@ -54,7 +54,7 @@ export class GracePeriod {
     error(address: string, remaining: number): Error {
         const { grace_period, topology } = this.#settings;
         const reason = grace_period > 0 ? 'options.grace_period' : 'so that holders can detect lost locks';
-        const message = `Redis at ${address} has just started and grants no locks for another ${remaining} ms (${reason}).`;
-        return lockError(topology === 'redlock' ? 'NO_QUORUM' : 'CONNECTION_FAILED', message, { address });
+        const predicate = `has just started and grants no locks for another ${remaining} ms (${reason}).`;
+        return serverError(topology === 'redlock' ? 'NO_QUORUM' : 'CONNECTION_FAILED', address, predicate);
     }
 }

@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { assert } from 'chai';
 import { LockErrorCode } from '../../src';
-import { lockError } from '../../src/errors';
+import { EXCEPTION_CLASSES } from '../../src/errors';
 import { blocksOf, read, rowsOf } from './pages';
 
 const PAGE = 'docs/api.md';
@@ -73,9 +73,7 @@ suite('API reference', () => {
 
     test('lists every error code with its exception class', () => {
         const documented = rowsOf(PAGE, 'Code').map(([code, exception]) => `${code} ${exception}`);
-        const actual = Object.values(LockErrorCode).map(
-            (code) => `\`${code}\` \`${lockError(code, '').constructor.name}\``,
-        );
+        const actual = Object.values(LockErrorCode).map((code) => `\`${code}\` \`${EXCEPTION_CLASSES[code].name}\``);
         assert.sameMembers(documented, actual);
     });
 });

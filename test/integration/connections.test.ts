@@ -12,6 +12,7 @@ import { toConfig, createLock, openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { assertRejects } from '../support/assertRejects';
+import { captureProcessWarnings } from '../support/telemetry';
 import { waitFor } from '../support/waitFor';
 
 const DISCOVERY = new Descriptor('pip-services', 'discovery', 'memory', 'default', '1.0');
@@ -94,6 +95,33 @@ suite('Connections', () => {
             assert.strictEqual(await redis.client.call('CLIENT', 'KILL', 'USER', 'app'), 1);
             assert.isTrue(await (await lock.acquire(null, 'key')).release());
         });
+
+        for (const [service, descriptor, method] of [
+            ['discovery service', DISCOVERY, 'resolveAll'],
+            ['credential store', CREDENTIAL_STORE, 'lookup'],
+        ] as const) {
+            function createWithFailure(error: Error): RedisLock {
+                const lock = createLock(settings);
+                const others = descriptor === DISCOVERY ? references.slice(2) : references.slice(0, 2);
+                lock.setReferences(
+                    References.fromTuples(...others, descriptor, { [method]: () => Promise.reject(error) }),
+                );
+                return lock;
+            }
+
+            test(`a bug in the ${service} reaches the caller as it is, and ends an election`, async () => {
+                const bug = new TypeError('undefined is not a function');
+                const lock = createWithFailure(bug);
+                captureProcessWarnings();
+                assert.strictEqual<unknown>(await assertRejects(lock.acquire(null, 'key', { timeout: Infinity })), bug);
+                assert.strictEqual<unknown>(await assertRejects(lock.campaign(null, 'key', () => undefined).done), bug);
+            });
+
+            test(`a network failure of the ${service} is an outage that names it`, async () => {
+                const lock = createWithFailure(new TypeError('fetch failed', { cause: new Error('ECONNREFUSED') }));
+                assert.include((await assertRejects(lock.open(null), 'CONNECTION_FAILED')).message, service);
+            });
+        }
 
         test('follows a server that has moved', async () => {
             const successor = await RedisServer.start();

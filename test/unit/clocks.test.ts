@@ -5,6 +5,7 @@ import { assertRejects } from '../support/assertRejects';
 import { openLock } from '../support/locks';
 import { realTime, stubTime } from '../support/stubTime';
 import { waitFor } from '../support/waitFor';
+import { outageError } from '../support/outageError';
 
 const HOUR_MS = 3_600_000;
 
@@ -42,7 +43,7 @@ suite('Clocks and timers', () => {
         let renewals = 0;
         store.renew = (...args) => {
             renewals += 1;
-            return renewals <= 3 ? Promise.reject(new Error('read ECONNRESET')) : renew(...args);
+            return renewals <= 3 ? Promise.reject(outageError()) : renew(...args);
         };
         const lease = await lock.acquire(null, 'key', { ttl: 4000 });
         await waitFor(() => renewals > 3);

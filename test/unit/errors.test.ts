@@ -2,11 +2,11 @@ import { assert } from 'chai';
 import { ConfigException, ConnectionException } from 'pip-services4-commons-node';
 import { isLockError } from '../../src';
 import { classifyFailure } from '../../src/connect/ioredis/failures';
-import { isRetryable, lockError, toLockError } from '../../src/errors';
+import { isRetryable, leaseEndedError, serverError, toCallerError } from '../../src/errors';
 
 suite('isLockError', () => {
     test('matches any code of the package, or the given one', () => {
-        const error = lockError('LOCK_LOST', 'Lost.');
+        const error = leaseEndedError('LOCK_LOST', ['key'], 'expired');
         assert.isTrue(isLockError(error));
         assert.isTrue(isLockError(error, 'LOCK_LOST'));
         assert.isFalse(isLockError(error, 'LOCK_TIMEOUT'));
@@ -20,19 +20,19 @@ suite('isLockError', () => {
     });
 });
 
-suite('toLockError', () => {
-    test('gives each caller its own details', () => {
-        const shared = lockError('CONNECTION_FAILED', 'Down.', { address: 'redis:6379' });
-        const copies = ['a', 'b'].map((key) => toLockError(shared, { key }));
+suite('toCallerError', () => {
+    test('gives each caller its own details', async () => {
+        const shared = serverError('CONNECTION_FAILED', 'redis:6379', 'is down.');
+        const copies = await Promise.all(['a', 'b'].map((key) => toCallerError(shared, undefined, { key })));
         assert.deepEqual(
             [shared, ...copies].map((error): unknown => isLockError(error) && error.details?.getAsObject()),
             [{ address: 'redis:6379' }, { key: 'a', address: 'redis:6379' }, { key: 'b', address: 'redis:6379' }],
         );
     });
 
-    test('passes other toolkit exceptions through', () => {
+    test('passes other toolkit exceptions through', async () => {
         const error = new ConnectionException(undefined, 'DISCOVERY_DOWN', 'Down.');
-        assert.strictEqual(toLockError(error), error);
+        assert.strictEqual(await toCallerError(error, undefined), error);
     });
 });
 
@@ -48,10 +48,13 @@ suite('Classification of server replies', () => {
         ['WRONGPASS invalid username-password pair', 'SERVER_REFUSED', false],
         ["ERR unknown command 'evalsha'", 'SERVER_REFUSED', false],
     ] as const) {
-        test(`"${reply}" is ${code} and ${retryable ? 'retryable' : 'permanent'}, also for a copy`, () => {
+        test(`"${reply}" is ${code} and ${retryable ? 'retryable' : 'permanent'}, also for a copy`, async () => {
             const error = classifyFailure(Object.assign(new Error(reply), { name: 'ReplyError' }), 'a:1', 'opening');
             assert.strictEqual(error.code, code);
-            assert.deepEqual([isRetryable(error), isRetryable(toLockError(error))], [retryable, retryable]);
+            assert.deepEqual(
+                [isRetryable(error), isRetryable(await toCallerError(error, undefined))],
+                [retryable, retryable],
+            );
         });
     }
 });

@@ -7,6 +7,7 @@ import { runMicrotasks } from '../support/eventLoop';
 import { openLock } from '../support/locks';
 import { isLocked } from '../support/lockState';
 import { waitFor } from '../support/waitFor';
+import { outageError } from '../support/outageError';
 
 suite('Races and slow replies', () => {
     let store: MemoryStore;
@@ -60,7 +61,7 @@ suite('Races and slow replies', () => {
         });
 
         test(`${description} throws, instead of reporting contention, during an outage`, async () => {
-            store.acquire = () => Promise.reject(new Error('read ECONNRESET'));
+            store.acquire = () => Promise.reject(outageError());
             await assertRejects(call(), 'CONNECTION_FAILED');
         });
     }
@@ -97,7 +98,7 @@ suite('Races and slow replies', () => {
         let attempts = 0;
         store.release = () => {
             attempts += 1;
-            return Promise.reject(new Error('read ECONNRESET'));
+            return Promise.reject(outageError());
         };
         const lease = await lock.acquire(null, 'key', { ttl: 300 });
         assert.isTrue(await lease.release());

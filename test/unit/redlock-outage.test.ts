@@ -1,15 +1,15 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
-import { lockError } from '../../src/errors';
 import { NEW_TICKET } from '../../src/store/LockStore';
 import { MemoryStore } from '../../src/store/MemoryStore';
 import { RedlockStore } from '../../src/store/redlock/RedlockStore';
 import { assertRejects } from '../support/assertRejects';
 import { realTime, stubTime } from '../support/stubTime';
+import { outageError } from '../support/outageError';
 
 const LONG_MS = 3_600_000;
 
-const refuseConnection = (): Promise<never> => Promise.reject(lockError('CONNECTION_FAILED', 'The node is down.'));
+const refuseConnection = (): Promise<never> => Promise.reject(outageError());
 /** A memory store replies within one iteration of the event loop. */
 const afterOtherReplies = (): Promise<void> => nextIteration().then(nextIteration);
 const neverReply = (): Promise<never> => new Promise(() => undefined);

@@ -1,13 +1,14 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
-import { lockError } from '../../src/errors';
-import { collectVotes, countVotes, isDecided, noQuorumError, quorumOf } from '../../src/store/redlock/votes';
+import { badOption, noQuorumError } from '../../src/errors';
+import { collectVotes, countVotes, isDecided, quorumOf } from '../../src/store/redlock/votes';
 import type { Vote } from '../../src/store/redlock/votes';
 import { Gate } from '../support/eventLoop';
+import { outageError } from '../support/outageError';
 
 const YES: Vote<boolean> = { kind: 'yes', reply: true };
 const NO: Vote<boolean> = { kind: 'no', reply: false };
-const ERROR: Vote<boolean> = { kind: 'error', error: new Error('read ECONNRESET') };
+const ERROR: Vote<boolean> = { kind: 'error', error: outageError() };
 
 suite('Redlock vote counting', () => {
     test('a quorum is a strict majority', () => {
@@ -28,14 +29,14 @@ suite('Redlock vote counting', () => {
     }
 
     test('the cause of a failed ballot is NO_QUORUM if every error is transient', () => {
-        const error = noQuorumError([lockError('CONNECTION_FAILED', 'redis-2 is down.')]);
+        const error = noQuorumError([outageError('redis-2')]);
         assert.propertyVal(error, 'code', 'NO_QUORUM');
-        assert.include(error.message, 'redis-2 is down.');
+        assert.include(error.message, 'redis-2 is unavailable');
     });
 
     test('a permanent error takes precedence over NO_QUORUM', () => {
-        const permanent = lockError('BAD_OPTION', 'The password is wrong.');
-        assert.strictEqual(noQuorumError([lockError('CONNECTION_FAILED', 'redis-2 is down.'), permanent]), permanent);
+        const permanent = badOption('credential.password', 'is wrong.');
+        assert.strictEqual(noQuorumError([outageError('redis-2'), permanent]), permanent);
     });
 
     suite('collectVotes', () => {
@@ -53,7 +54,7 @@ suite('Redlock vote counting', () => {
         });
 
         test('records a rejection as an error, not as a no', async () => {
-            const failing: Node = () => Promise.reject(new Error('read ECONNRESET'));
+            const failing: Node = () => Promise.reject(outageError());
             const votes = await collectVotes([failing, replying(false), replying(true)], ballot);
             assert.deepEqual([countVotes(votes, 'error'), countVotes(votes, 'no')], [1, 1]);
         });

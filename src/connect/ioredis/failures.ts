@@ -1,6 +1,6 @@
 /* Interprets the error messages of Redis, its proxies, ioredis and Node's sockets. */
 import { isNativeError } from 'node:util/types';
-import { errorCode, lockError } from '../../errors';
+import { errorCode, isProgrammingError, serverError } from '../../errors';
 import type { LockError } from '../../errors';
 
 /** What a failed request implies for sending it again. */
@@ -111,16 +111,16 @@ export function classifyFailure(error: unknown, address: string, phase: 'opening
     const reason = describe(error);
     // Credentials that used to work have been rotated, and the next connection attempt looks them up again.
     const isRotation = phase === 'open' && BAD_CREDENTIALS.test(reason);
-    const retryable = isRotation || !PERMANENT.some((pattern) => pattern.test(reason));
+    const isPermanent = isProgrammingError(error) || PERMANENT.some((pattern) => pattern.test(reason));
+    const retryable = isRotation || !isPermanent;
     const isRefusal = isReplyError(error) && !isRotation && !UNAVAILABLE.test(reason) && !BACKEND_LOST.test(reason);
 
     let hint = HINTS.find(([pattern]) => pattern.test(reason))?.[1];
     if (phase === 'opening' && POSSIBLE_TLS_MISMATCH.test(reason)) hint ??= 'check whether the server expects TLS';
 
-    const summary = `Redis at ${address} ${isRefusal ? 'rejected the request' : 'is unavailable'}`;
-    const message = `${summary}: ${reason}${hint === undefined ? '' : ` (${hint})`}`;
-    const code = isRefusal ? 'SERVER_REFUSED' : 'CONNECTION_FAILED';
-    return lockError(code, message, { address, retryable }, new Error(reason));
+    const summary = isRefusal ? 'rejected the request' : 'is unavailable';
+    const predicate = `${summary}: ${reason}${hint === undefined ? '' : ` (${hint})`}`;
+    return serverError(isRefusal ? 'SERVER_REFUSED' : 'CONNECTION_FAILED', address, predicate, { reason, retryable });
 }
 
 /** Returns the cause without secrets, and without the names of ioredis options that users cannot set. */

@@ -1,5 +1,3 @@
-import { isRetryable, lockError } from '../../errors';
-
 /** One node's response to a request. */
 export type Vote<Reply> =
     { readonly kind: 'yes' | 'no'; readonly reply: Reply } | { readonly kind: 'error'; readonly error: Error };
@@ -30,15 +28,6 @@ export function isDecided(votes: Votes<unknown, unknown>, nodeCount: number): bo
 
 export function errorsOf(votes: Votes<unknown, unknown>): Error[] {
     return [...votes.values()].flatMap((vote) => (vote.kind === 'error' ? [vote.error] : []));
-}
-
-/** Prefers a permanent error, such as a bad password, over the generic NO_QUORUM. */
-export function noQuorumError(errors: readonly Error[]): Error {
-    const causes = errors.map(({ message }) => message).join(' ');
-    return (
-        errors.find((error) => !isRetryable(error)) ??
-        lockError('NO_QUORUM', `No majority of the Redlock nodes is available. ${causes}`, {}, errors[0])
-    );
 }
 
 /** A request to all nodes. */
