@@ -3,10 +3,11 @@ import { ConfigParams } from 'pip-services4-components-node';
 import type { IContext, IReferences } from 'pip-services4-components-node';
 import { ConnectionResolver, CredentialResolver } from 'pip-services4-config-node';
 import { badOption, lookupError, noConnectionError, noCredentialError } from '../errors';
-import { formatAddress, readEndpoint } from './Endpoint';
+import { readEndpoint } from './Endpoint';
 import type { Endpoint } from './Endpoint';
 import { namesInSection, readText } from './settings';
 import type { Settings } from './settings';
+import { validateEndpoints } from './topology';
 
 /** The credentials for the servers and for the Sentinels, under the names that ioredis uses. */
 export interface Credentials {
@@ -18,7 +19,6 @@ export interface Credentials {
 
 const CONNECTION_PARAMETERS = ['host', 'ip', 'port', 'protocol', 'uri', 'discovery_key', 'tls', 'ssl'];
 const CREDENTIAL_PARAMETERS = ['username', 'user', 'password', 'pass', 'store_key'];
-const MIN_REDLOCK_NODES = 3;
 
 /**
  * Rejects connection parameters that would otherwise be ignored.
@@ -56,7 +56,7 @@ export async function resolveEndpoints(
     const [tlsOption] = namesInSection(config, 'options.tls');
     const [first, ...others] = resolved.map((connection) => readEndpoint(connection, settings, tlsOption));
     if (first === undefined) throw noConnectionError([]);
-    validateTopology([first, ...others], settings.topology);
+    validateEndpoints([first, ...others], settings.topology);
     return [first, ...others];
 }
 
@@ -127,35 +127,4 @@ function withConnectionSection(config: ConfigParams): ConfigParams {
 function withoutBlankValues(config: ConfigParams): ConfigParams {
     const names = config.getKeys().filter((name) => readText(config, name) !== undefined);
     return ConfigParams.fromTuples(...names.flatMap((name) => [name, readText(config, name)]));
-}
-
-function validateTopology(endpoints: readonly Endpoint[], topology: Settings['topology']): void {
-    if (topology === 'redlock') return validateRedlockNodes(endpoints);
-    if (topology === 'standalone') {
-        if (endpoints.length === 1) return;
-        throw badOption('options.topology', 'must be sentinel, cluster or redlock when there are several connections.');
-    }
-    if (endpoints.some(({ path }) => path !== undefined)) {
-        throw badOption('connection.uri', `cannot be a Unix socket when options.topology is ${topology}.`);
-    }
-    // One client serves all of them, with the parameters of the first.
-    const [first] = endpoints;
-    for (const name of ['usesTls', 'db', 'username', 'password'] as const) {
-        if (endpoints.every((endpoint) => !endpoint[name] || endpoint[name] === first?.[name])) continue;
-        throw badOption('connections', `of a ${topology} must agree on TLS, the database and the credentials.`);
-    }
-}
-
-function validateRedlockNodes(endpoints: readonly Endpoint[]): void {
-    const addresses = endpoints.map((endpoint) =>
-        formatAddress({ ...endpoint, host: endpoint.host.toLowerCase().replace(/^(127\.0\.0\.1|::1)$/, 'localhost') }),
-    );
-    const duplicate = addresses.find((address, index) => addresses.indexOf(address) !== index);
-    if (duplicate !== undefined) {
-        throw badOption('connections', `lists ${duplicate} twice, but Redlock needs distinct nodes.`);
-    }
-    if (addresses.length < MIN_REDLOCK_NODES || addresses.length % 2 === 0) {
-        const text = `must list an odd number of Redlock nodes, at least ${MIN_REDLOCK_NODES}, but has ${addresses.length}.`;
-        throw badOption('connections', text);
-    }
 }

@@ -2,21 +2,21 @@ import { ConfigParams, Descriptor } from 'pip-services4-components-node';
 import type { IContext, IReferences } from 'pip-services4-components-node';
 import { asContext } from '../context';
 import type { LockContext } from '../context';
-import { badArgument, badOption } from '../errors';
+import { badOption } from '../errors';
 import {
     hasConnections,
     resolveCredentials,
     resolveEndpoints,
     validateConnectionConfig,
 } from '../config/connectionConfig';
-import { createClient, duplicateClient, topologyOf } from './ioredis/createClient';
-import type { IoredisClient, Refresh } from './ioredis/createClient';
-import type { ClientHandle } from './ioredis/RedisClient';
+import { createDriver, createDriverLike, topologyOf, validateClient } from './ioredis/createDriver';
+import type { IoredisClient, Refresh } from './ioredis/createDriver';
+import type { Driver } from './ioredis/Driver';
 import { RedisConnection } from './RedisConnection';
 import { namesInSection, readSettings } from '../config/settings';
 import type { Settings } from '../config/settings';
 
-export type { IoredisClient } from './ioredis/createClient';
+export type { IoredisClient } from './ioredis/createDriver';
 
 const CLIENT_DESCRIPTOR = new Descriptor('*', 'client', 'ioredis', '*', '1.0');
 
@@ -44,14 +44,9 @@ export class ConnectionFactory {
         this.#client = client;
     }
 
+    /** From {@link resolve} on, they include what an application's client determines, such as the topology. */
     get settings(): Settings {
         return this.#settings;
-    }
-
-    /** The topology in use. An application's client determines it, whatever `options.topology` says. */
-    get topology(): Settings['topology'] {
-        const client = this.#client ?? this.#referencedClient();
-        return client === undefined ? this.#settings.topology : topologyOf(client);
     }
 
     /** @throws ConfigException `BAD_OPTION` */
@@ -73,8 +68,8 @@ export class ConnectionFactory {
      */
     async resolve(context: LockContext): Promise<RedisConnection[]> {
         const original = this.#client ?? this.#referencedClient();
-        const handles = original ? [this.#duplicate(original)] : await this.#createClients(asContext(context));
-        return handles.map((handle) => new RedisConnection(handle, this.#settings));
+        const drivers = original ? [this.#createDriverLike(original)] : await this.#createDrivers(asContext(context));
+        return drivers.map((driver) => new RedisConnection(driver, this.#settings));
     }
 
     #referencedClient(): IoredisClient | undefined {
@@ -82,7 +77,7 @@ export class ConnectionFactory {
         return this.#references?.getOneOptional<IoredisClient>(CLIENT_DESCRIPTOR) ?? undefined;
     }
 
-    #duplicate(original: IoredisClient): ClientHandle {
+    #createDriverLike(original: IoredisClient): Driver {
         validateClient(original);
         if (this.#settings.topology === 'redlock') {
             throw badOption('options.topology', 'redlock needs at least 3 connections, not an ioredis client.');
@@ -93,10 +88,11 @@ export class ConnectionFactory {
         if (ignored[0] !== undefined) {
             throw badOption(ignored[0], 'cannot be combined with an ioredis client, which has its own settings.');
         }
-        return duplicateClient(original, this.#settings);
+        this.#settings = { ...this.#settings, topology: topologyOf(original) };
+        return createDriverLike(original, this.#settings);
     }
 
-    async #createClients(context: IContext): Promise<ClientHandle[]> {
+    async #createDrivers(context: IContext): Promise<Driver[]> {
         const [config, settings, references] = [this.#config, this.#settings, this.#references];
         const endpoints = await resolveEndpoints(config, settings, references, context);
         const credentials = await resolveCredentials(config, references, context);
@@ -107,13 +103,7 @@ export class ConnectionFactory {
             endpoint: canMove ? (await resolveEndpoints(config, settings, references, context))[0] : undefined,
             credentials: await resolveCredentials(config, references, context),
         });
-        if (settings.topology !== 'redlock') return [createClient(endpoints, credentials, settings, refresh)];
-        return endpoints.map((endpoint) => createClient([endpoint], credentials, settings, refresh));
+        if (settings.topology !== 'redlock') return [createDriver(endpoints, credentials, settings, refresh)];
+        return endpoints.map((endpoint) => createDriver([endpoint], credentials, settings, refresh));
     }
-}
-
-/** A node-redis client has `duplicate` too, but no `status`. */
-function validateClient(client: Partial<IoredisClient> | null): void {
-    if (typeof client?.status === 'string' && typeof client.duplicate === 'function') return;
-    throw badArgument('client', 'must be an ioredis client: new Redis(…) or new Cluster(…).');
 }

@@ -42,7 +42,7 @@ export class RedisStore implements LockStore {
 
     async open(listener: StoreListener): Promise<void> {
         this.#listener = listener;
-        await this.#connection.open(() => probeScripts(this.#connection), {
+        await this.#connection.open(() => probeScripts(this.#connection, this.#settings), {
             onConnectionLost: (address, cause) => {
                 this.#gracePeriod.onConnectionLost();
                 listener.onConnectionLost(address, cause);
@@ -77,7 +77,7 @@ export class RedisStore implements LockStore {
             number | ContendedReply | GraceReply;
         if (typeof reply !== 'number') {
             if (reply[0] === 'contended') return this.#toContended(reply);
-            throw this.#gracePeriod.error(this.address, reply[1]);
+            throw this.#gracePeriod.error(this.#connection.addressOf(this.#keysFor(key)[0]), reply[1]);
         }
         if (this.#wasResentWithoutHoldOff(grace)) return this.acquire(key, holderId, ttl, ticket);
         return { status: 'granted', fencingToken: reply };
@@ -87,7 +87,8 @@ export class RedisStore implements LockStore {
         const args = [previousHolderId, holderId, ttl, ...this.#gracePeriod.grantArguments()];
         const reply = (await this.#connection.runReplicated(TRANSFER, this.#keysFor(key), args, isSuccess)) as
             number | GraceReply;
-        if (typeof reply !== 'number') throw this.#gracePeriod.error(this.address, reply[1]);
+        if (typeof reply !== 'number')
+            throw this.#gracePeriod.error(this.#connection.addressOf(this.#keysFor(key)[0]), reply[1]);
         return reply === 0 ? undefined : reply;
     }
 
@@ -125,7 +126,7 @@ export class RedisStore implements LockStore {
 
     #keysFor(key: string): ScriptKeys {
         const lockKey = this.#settings.key_prefix + key;
-        if (this.#connection.isCluster && hasStrayBraces(lockKey)) {
+        if (this.#settings.topology === 'cluster' && hasStrayBraces(lockKey)) {
             throw badArgument(
                 'key',
                 `${JSON.stringify(key)} may contain braces only as a Cluster hash tag, as in a{b}c.`,

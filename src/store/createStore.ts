@@ -6,7 +6,8 @@ import { RedlockStore } from './redlock/RedlockStore';
 
 /** Creates the store for the configured topology. It is not connected yet. */
 export async function createStore(connectionFactory: ConnectionFactory, context: LockContext): Promise<LockStore> {
+    const connections = await connectionFactory.resolve(context);
     const { settings } = connectionFactory;
-    const stores = (await connectionFactory.resolve(context)).map((connection) => new RedisStore(connection, settings));
+    const stores = connections.map((connection) => new RedisStore(connection, settings));
     return settings.topology === 'redlock' ? new RedlockStore(stores, settings.ttl) : (stores[0] as LockStore);
 }

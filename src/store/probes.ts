@@ -10,8 +10,8 @@ const PROBE_KEYS = ['redis-lock:{wu}', 'redis-lock:{ru}'] as const;
 const PROBE_HOLDER = 'redis-lock-probe';
 
 /** Releases an unused lock. This changes nothing, but exposes a replica, a wrong topology and missing permissions. */
-export async function probeScripts(connection: RedisConnection): Promise<void> {
-    const keys = connection.isCluster ? PROBE_KEYS.slice(0, 1) : PROBE_KEYS;
+export async function probeScripts(connection: RedisConnection, { topology }: Settings): Promise<void> {
+    const keys = topology === 'cluster' ? PROBE_KEYS.slice(0, 1) : PROBE_KEYS;
     try {
         await Promise.all(keys.map((key) => connection.run(RELEASE, scriptKeysFor(key), [PROBE_HOLDER, 0])));
     } catch (error) {
@@ -20,15 +20,15 @@ export async function probeScripts(connection: RedisConnection): Promise<void> {
 }
 
 /** @throws ConfigException `BAD_OPTION` if the server lacks a command that a configured option needs */
-export async function probeOptions(connection: RedisConnection, { grace_period, replicas }: Settings): Promise<void> {
-    if (replicas > 0) {
-        await probeWait(connection).catch(async (error: unknown) => {
+export async function probeOptions(connection: RedisConnection, settings: Settings): Promise<void> {
+    if (settings.replicas > 0) {
+        await probeWait(connection, settings).catch(async (error: unknown) => {
             // Some proxies reject WAIT by closing the connection. If other requests work, this was no outage.
-            if (isRetryable(error)) await probeScripts(connection);
+            if (isRetryable(error)) await probeScripts(connection, settings);
             throw missingCommandError('options.replicas', 'WAIT', error);
         });
     }
-    if (grace_period > 0) {
+    if (settings.grace_period > 0) {
         await probeUptime(connection).catch((error: unknown) => {
             throw isRetryable(error) ? error : missingCommandError('options.grace_period', 'INFO', error);
         });
@@ -41,9 +41,9 @@ function missingCommandError(option: string, command: string, cause: unknown): E
 }
 
 /** Tries twice, so that one broken connection is not mistaken for a rejection. */
-function probeWait(connection: RedisConnection): Promise<void> {
+function probeWait(connection: RedisConnection, settings: Settings): Promise<void> {
     const wait = (): Promise<void> => callAnyPrimary(connection, 'wait', 0, 1);
-    return wait().catch(() => probeScripts(connection).then(wait));
+    return wait().catch(() => probeScripts(connection, settings).then(wait));
 }
 
 /** Prefers INFO inside a script, as the grace period uses it, because a proxy may reject the plain command. */

@@ -18,7 +18,7 @@
  * - A successful acquire, transfer or renewal must always write, or a following WAIT has nothing to wait for.
  * - Only the eviction of unresponsive clients may scan the whole queue.
  */
-import { defineScript } from '../connect/scripting/Script';
+import { defineScript } from '../connect/Script';
 import { RESERVED_MARKER } from '../keys';
 import { MAX_HOLDER_ID_BYTES } from './holderId';
 import { NEW_TICKET, RESERVATION_TTL_MS } from './LockStore';

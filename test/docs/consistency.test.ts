@@ -5,7 +5,7 @@ import { assert } from 'chai';
 import { ConfigParams } from 'pip-services4-components-node';
 import { YamlConfigReader } from 'pip-services4-config-node';
 import { RedisLock } from '../../src';
-import { readSettings } from '../../src/config/settings';
+import { DEFAULTS } from '../../src/config/settings';
 import { afterTest } from '../support/hooks';
 import { anchorsOf, blocksOf, PAGES, read, ROOT, rowsOf } from './pages';
 
@@ -20,7 +20,7 @@ function configureLockFrom(path: string): void {
 suite('Documentation', () => {
     test('lists every configuration option with its default', () => {
         const documented = rowsOf('docs/configuration.md', 'Option').map(([name, value]) => [name, value]);
-        const defaults = Object.entries(readSettings(new ConfigParams()));
+        const defaults = Object.entries(DEFAULTS);
         assert.deepEqual(
             documented,
             defaults.map(([name, value]) => [`\`options.${name}\``, String(value)]),

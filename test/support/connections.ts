@@ -1,6 +1,6 @@
 import { ConnectionFactory } from '../../src/connect/ConnectionFactory';
 import type { RedisConnection } from '../../src/connect/RedisConnection';
-import { defineScript } from '../../src/connect/scripting/Script';
+import { defineScript } from '../../src/connect/Script';
 import { afterTest } from './hooks';
 import { toConfig } from './locks';
 import type { Settings } from './locks';

@@ -1,7 +1,7 @@
 import { assert } from 'chai';
 import { ConfigException, ConnectionException } from 'pip-services4-commons-node';
 import { isLockError } from '../../src';
-import { classifyFailure } from '../../src/connect/ioredis/failures';
+import { classifyFailure } from '../../src/connect/failures';
 import { isRetryable, leaseEndedError, serverError, toCallerError } from '../../src/errors';
 
 suite('isLockError', () => {

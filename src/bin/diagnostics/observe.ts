@@ -35,8 +35,8 @@ export type LockingObservation =
 export async function observe(target: Target, key: string): Promise<Observations> {
     validateKey(key);
     const connectionFactory = createConnectionFactory(target);
-    const { settings } = connectionFactory;
     const connections = await connectionFactory.resolve(null);
+    const { settings } = connectionFactory;
     const [locking, ...results] = await Promise.all([
         observeLocking(target, key, settings),
         ...connections.map((connection) => observeConnection(connection, settings)),

@@ -40,15 +40,6 @@ export interface ClusterClient extends BaseClient {
 
 export type RedisClient = NodeClient | ClusterClient;
 
-/** A client that is not connected yet, with what a connection needs to know about it. */
-export interface ClientHandle {
-    readonly client: RedisClient;
-    /** Identifies the deployment in messages. Never contains credentials. */
-    readonly address: string;
-    /** Looks up the address and the credentials again in the background, for the next connection attempt. */
-    readonly refreshOptions?: () => void;
-}
-
 export function isClusterClient(client: RedisClient): client is ClusterClient {
     return 'nodes' in client;
 }

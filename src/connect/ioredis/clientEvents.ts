@@ -1,5 +1,5 @@
 /* Translates the events of standalone, Sentinel and Cluster clients into one vocabulary. */
-import { isConnectionClosed, isReplyError, UNEXPLAINED_CLOSE } from './failures';
+import { isConnectionClosed, isReplyError, UNEXPLAINED_CLOSE } from '../failures';
 import { isClusterClient } from './RedisClient';
 import type { ClusterClient, NodeClient, RedisClient } from './RedisClient';
 
@@ -126,6 +126,6 @@ function slotOwners(cluster: ClusterClient): (string | undefined)[] {
 }
 
 /** Formats the address as it appears in the slot map. */
-function clusterAddressOf({ options }: NodeClient): string {
+export function clusterAddressOf({ options }: NodeClient): string {
     return `${options.host}:${options.port}`;
 }

@@ -2,7 +2,7 @@ import type { ConnectionOptions } from 'node:tls';
 import { SentinelConnector } from 'ioredis';
 import type { Redis, RedisOptions } from 'ioredis';
 import { ignoreRepeatedSocketErrors } from './clientEvents';
-import { isConnectionClosed } from './failures';
+import { isConnectionClosed } from '../failures';
 
 /** The private methods of ioredis's connector that we extend. If they disappear, the overrides are never called. */
 interface ConnectorInternals {

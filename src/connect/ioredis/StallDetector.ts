@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
-import { startTimer, stopTimer } from '../time';
-import type { NodeClient } from './ioredis/RedisClient';
+import { startTimer, stopTimer } from '../../time';
+import { stallError } from '../failures';
+import type { NodeClient } from './RedisClient';
 
 /** The number of checks per timeout. */
 const STALL_CHECKS = 4;
@@ -46,9 +47,4 @@ export class StallDetector {
         this.#progress.set(stream, { bytesRead: stream.bytesRead, silentChecks });
         if (silentChecks >= STALL_CHECKS) stream.destroy(stallError(this.#timeoutMs, 'command_timeout'));
     }
-}
-
-/** Creates the cause of a timeout, naming the option that controls it. */
-export function stallError(timeoutMs: number, option: 'command_timeout' | 'connect_timeout'): Error {
-    return new Error(`no reply within the ${timeoutMs} ms of options.${option}`);
 }

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { yieldToEventLoop } from '../../time';
-import type { NodeClient } from '../ioredis/RedisClient';
+import type { NodeClient } from './RedisClient';
 
 /** Batching starts when this many commands await a reply. Below that, it would only leave the server idle. */
 const BATCH_THRESHOLD = 5;

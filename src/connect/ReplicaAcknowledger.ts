@@ -1,11 +1,8 @@
-import type { Socket } from 'node:net';
-import { Command } from 'ioredis';
-import { serverError } from '../../errors';
-import { monotonicNow, sleep, yieldToEventLoop } from '../../time';
-import { classifyFailure, failureKind, isReplyError } from '../ioredis/failures';
-import { isClusterClient } from '../ioredis/RedisClient';
-import type { NodeClient, RedisClient } from '../ioredis/RedisClient';
-import type { Settings } from '../../config/settings';
+import type { Settings } from '../config/settings';
+import { serverError } from '../errors';
+import { monotonicNow, sleep, yieldToEventLoop } from '../time';
+import { classifyFailure, failureKind, isReplyError } from './failures';
+import type { Driver, Primary } from './ioredis/Driver';
 
 /** WAIT blocks its connection, so it must return well before the connection counts as stalled. */
 const WAITS_PER_COMMAND_TIMEOUT = 3;
@@ -32,14 +29,12 @@ interface WaitQueue {
  * write is repeated unless it provably went through the same socket as the WAIT.
  */
 export class ReplicaAcknowledger {
-    readonly #client: RedisClient;
-    readonly #address: string;
+    readonly #driver: Driver;
     readonly #settings: Settings;
-    readonly #queues = new WeakMap<Socket, WaitQueue>();
+    readonly #queues = new WeakMap<object, WaitQueue>();
 
-    constructor(client: RedisClient, address: string, settings: Settings) {
-        this.#client = client;
-        this.#address = address;
+    constructor(driver: Driver, settings: Settings) {
+        this.#driver = driver;
         this.#settings = settings;
     }
 
@@ -51,14 +46,15 @@ export class ReplicaAcknowledger {
     async run(key: string, request: () => Promise<unknown>, hasWritten: (reply: unknown) => boolean): Promise<unknown> {
         const deadline = monotonicNow() + this.#settings.command_timeout;
         do {
-            const node = this.#nodeFor(key);
-            const socket = node?.stream;
+            const primary = this.#driver.primaryOf(key);
+            const socket = primary?.socket();
             const reply = await request();
             if (!hasWritten(reply)) return reply;
-            if (node === undefined || socket === undefined || node !== this.#nodeFor(key)) continue;
+            if (primary === undefined || socket === undefined || socket !== this.#driver.primaryOf(key)?.socket())
+                continue;
             const [acknowledgement, isOwner] = await Promise.all([
-                this.#wait(node, socket),
-                this.#stillOwns(node, key),
+                this.#wait(primary, socket),
+                this.#stillOwns(primary, key),
             ]);
             if (!isOwner) {
                 await sleep(MIGRATION_RETRY_DELAY_MS);
@@ -66,28 +62,23 @@ export class ReplicaAcknowledger {
                 const { received, required } = acknowledgement;
                 if (received >= required) return reply;
                 throw this.#error(
+                    key,
                     `only ${received} of ${required} replicas acknowledged it in ${this.#waitTimeout()} ms`,
                 );
             }
         } while (monotonicNow() < deadline);
-        throw this.#error('the connection or the hash slot changed before the replicas acknowledged it');
-    }
-
-    #nodeFor(key: string): NodeClient | undefined {
-        if (!isClusterClient(this.#client)) return this.#client;
-        const owner = this.#client.slots[new Command('get', [key]).getSlot() ?? 0]?.[0];
-        return this.#client.nodes('master').find(({ options }) => `${options.host}:${options.port}` === owner);
+        throw this.#error(key, 'the connection or the hash slot changed before the replicas acknowledged it');
     }
 
     /** During a slot migration, ioredis silently redirects a request to the importing node. */
-    async #stillOwns(node: NodeClient, key: string): Promise<boolean> {
-        if (!isClusterClient(this.#client)) return true;
-        const [{ status }] = await Promise.allSettled([node.call('exists', key)]);
+    async #stillOwns(primary: Primary, key: string): Promise<boolean> {
+        if (this.#settings.topology !== 'cluster') return true;
+        const [{ status }] = await Promise.allSettled([primary.call('exists', key)]);
         return status === 'fulfilled';
     }
 
     /** Resolves to undefined if the socket has been replaced, which leaves the outcome unknown. */
-    #wait(node: NodeClient, socket: Socket): Promise<Acknowledgement | undefined> {
+    #wait(primary: Primary, socket: object): Promise<Acknowledgement | undefined> {
         const queue = this.#queues.get(socket) ?? {
             inFlight: Promise.resolve(),
             next: undefined,
@@ -97,23 +88,23 @@ export class ReplicaAcknowledger {
         if (queue.next === undefined) {
             queue.next = queue.inFlight.then(yieldToEventLoop).then(() => {
                 queue.next = undefined;
-                return this.#sendWait(node, socket, queue);
+                return this.#sendWait(primary, socket, queue);
             });
             queue.inFlight = queue.next.catch(() => undefined);
         }
         return queue.next;
     }
 
-    async #sendWait(node: NodeClient, socket: Socket, queue: WaitQueue): Promise<Acknowledgement | undefined> {
+    async #sendWait(primary: Primary, socket: object, queue: WaitQueue): Promise<Acknowledgement | undefined> {
         try {
             const { replicas } = this.#settings;
-            const required = queue.needsAllReplicas ? replicas : requiredReplicas(await readStats(node), replicas);
-            const received = required === 0 ? 0 : Number(await node.call('wait', required, this.#waitTimeout()));
+            const required = queue.needsAllReplicas ? replicas : requiredReplicas(await readStats(primary), replicas);
+            const received = required === 0 ? 0 : Number(await primary.call('wait', required, this.#waitTimeout()));
             queue.needsAllReplicas = required === replicas;
-            return node.stream === socket ? { received, required } : undefined;
+            return primary.socket() === socket ? { received, required } : undefined;
         } catch (error) {
             if (failureKind(error) === 'disconnected') return undefined;
-            throw classifyFailure(error, this.#address, 'open');
+            throw classifyFailure(error, primary.address, 'open');
         }
     }
 
@@ -121,9 +112,9 @@ export class ReplicaAcknowledger {
         return Math.ceil(this.#settings.command_timeout / WAITS_PER_COMMAND_TIMEOUT);
     }
 
-    #error(reason: string): Error {
+    #error(key: string, reason: string): Error {
         const predicate = `did not replicate the lock: ${reason} (see options.replicas).`;
-        return serverError('CONNECTION_FAILED', this.#address, predicate);
+        return serverError('CONNECTION_FAILED', (this.#driver.primaryOf(key) ?? this.#driver).address, predicate);
     }
 }
 
@@ -144,9 +135,9 @@ export function requiredReplicas(stats: string, configured: number): number {
 }
 
 /** Returns nothing if INFO is not permitted. */
-async function readStats(node: NodeClient): Promise<string> {
+async function readStats(primary: Primary): Promise<string> {
     try {
-        return String(await node.call('info', 'stats'));
+        return String(await primary.call('info', 'stats'));
     } catch (error) {
         if (isReplyError(error)) return '';
         throw error;

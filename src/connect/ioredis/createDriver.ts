@@ -2,13 +2,15 @@
 import type { ConnectionOptions } from 'node:tls';
 import { Cluster, Redis } from 'ioredis';
 import type { ClusterOptions, RedisOptions } from 'ioredis';
+import { badArgument } from '../../errors';
 import { monotonicNow } from '../../time';
 import { Backoff } from '../../retry';
 import type { Credentials } from '../../config/connectionConfig';
 import type { Endpoint } from '../../config/Endpoint';
-import { isReadOnlyReply } from './failures';
+import { Driver } from './Driver';
+import { isReadOnlyReply } from '../failures';
 import { formatAddress } from '../../config/Endpoint';
-import type { ClientHandle, NodeClient, RedisClient } from './RedisClient';
+import type { NodeClient, RedisClient } from './RedisClient';
 import { sentinelConnector } from './sentinelConnector';
 import type { Settings } from '../../config/settings';
 import { readTlsOptions, serverIdentity, tlsOptionsFor } from '../../config/tls';
@@ -37,17 +39,17 @@ const MAX_REDIRECTIONS = 4;
 const TRYAGAIN_DELAY_MS = 20;
 
 /**
- * Creates the client for a standalone server, a Redlock node, a group of Sentinels or a Cluster.
+ * Creates the driver for a standalone server, a Redlock node, a group of Sentinels or a Cluster.
  *
  * @param refresh called after each disconnect, because tokens expire and servers move
  * @throws ConfigException `BAD_OPTION`
  */
-export function createClient(
+export function createDriver(
     endpoints: readonly [Endpoint, ...Endpoint[]],
     credentials: Credentials,
     settings: Settings,
     refresh: Refresh,
-): ClientHandle {
+): Driver {
     const [first] = endpoints;
     const tls = first.usesTls ? readTlsOptions(settings) : undefined;
     const tlsFor = (host: string): ConnectionOptions | undefined => tls && tlsOptionsFor(tls, host, first.host);
@@ -78,15 +80,11 @@ export function createClient(
         client = new Redis(options);
     }
     const name = settings.topology === 'sentinel' ? settings.sentinel_name : undefined;
-    return {
-        client,
-        address: describeDeployment(endpoints, name),
-        refreshOptions: optionsRefresher(client, settings, refresh),
-    };
+    return new Driver(client, describeDeployment(endpoints, name), optionsRefresher(client, settings, refresh));
 }
 
-/** Creates a client with the address and credentials of an application's client, which stays untouched. */
-export function duplicateClient(original: IoredisClient, settings: Settings): ClientHandle {
+/** Creates a driver with the address and credentials of an application's client, which stays untouched. */
+export function createDriverLike(original: IoredisClient, settings: Settings): Driver {
     const duplicate = original.duplicate.bind(original) as (...overrides: object[]) => RedisClient;
     if ('nodes' in original) {
         const { startupNodes } = original as { startupNodes?: (NodeClient['options'] | string | number)[] };
@@ -94,7 +92,7 @@ export function duplicateClient(original: IoredisClient, settings: Settings): Cl
         // ioredis 5 replaces redisOptions instead of merging them.
         const redisOptions = { ...(original.options as ClusterOptions).redisOptions, ...nodeOverrides(settings) };
         const client = duplicate([], { ...clusterOverrides(settings, seeds.length), redisOptions });
-        return { client, address: describeDeployment(seeds) };
+        return new Driver(client, describeDeployment(seeds));
     }
     const options = original.options as RedisOptions;
     const { sentinels, name } = options;
@@ -102,7 +100,13 @@ export function duplicateClient(original: IoredisClient, settings: Settings): Cl
         ...nodeOverrides(settings),
         ...(sentinels && sentinelOverrides(settings, sentinels.length)),
     });
-    return { client, address: sentinels ? describeDeployment(sentinels, name) : formatAddress(options) };
+    return new Driver(client, sentinels ? describeDeployment(sentinels, name) : formatAddress(options));
+}
+
+/** A node-redis client has `duplicate` too, but no `status`. */
+export function validateClient(client: Partial<IoredisClient> | null): void {
+    if (typeof client?.status === 'string' && typeof client.duplicate === 'function') return;
+    throw badArgument('client', 'must be an ioredis client: new Redis(…) or new Cluster(…).');
 }
 
 export function topologyOf(client: IoredisClient): Settings['topology'] {

@@ -1,7 +1,7 @@
 /* Interprets the error messages of Redis, its proxies, ioredis and Node's sockets. */
 import { isNativeError } from 'node:util/types';
-import { errorCode, isProgrammingError, serverError } from '../../errors';
-import type { LockError } from '../../errors';
+import { errorCode, isProgrammingError, serverError } from '../errors';
+import type { LockError } from '../errors';
 
 /** What a failed request implies for sending it again. */
 export type FailureKind =
@@ -73,6 +73,11 @@ const HINTS: readonly (readonly [pattern: RegExp, hint: string])[] = [
 
 /** How a connection fails when only one side uses TLS. */
 const POSSIBLE_TLS_MISMATCH = /no reply|ECONNRESET|EPIPE|SSL routines|secure TLS|connection was closed|Protocol error/;
+
+/** Creates the cause of a timeout, naming the option that controls it. */
+export function stallError(timeoutMs: number, option: 'command_timeout' | 'connect_timeout'): Error {
+    return new Error(`no reply within the ${timeoutMs} ms of options.${option}`);
+}
 
 /** Decides whether and when a request can be sent again. */
 export function failureKind(error: unknown): FailureKind {

@@ -1,8 +1,8 @@
-import { Backoff } from '../retry';
-import { startTimer, stopTimer } from '../time';
-import { ignoreRepeatedSocketErrors } from './ioredis/clientEvents';
-import { isClusterClient } from './ioredis/RedisClient';
-import type { NodeClient, RedisClient } from './ioredis/RedisClient';
+import { Backoff } from '../../retry';
+import { startTimer, stopTimer } from '../../time';
+import { ignoreRepeatedSocketErrors } from './clientEvents';
+import { isClusterClient } from './RedisClient';
+import type { NodeClient, RedisClient } from './RedisClient';
 
 /** Receives each message. A call without a message means that messages may have been lost. */
 export type MessageHandler = (message?: string) => void;
@@ -31,6 +31,8 @@ type SubscriptionState =
  * reconnect of either one reveals this.
  */
 export class Subscription {
+    /** Resolves after the first attempt to subscribe, whatever its outcome. */
+    readonly firstAttempt: Promise<void>;
     readonly #channel: string;
     readonly #onMessage: MessageHandler;
     readonly #publisher: RedisClient;
@@ -54,6 +56,7 @@ export class Subscription {
         this.#onMessage = onMessage;
         this.#publisher = publisher;
         this.#createSubscriber = createSubscriber;
+        this.firstAttempt = this.#connect();
     }
 
     get isActive(): boolean {
@@ -70,7 +73,7 @@ export class Subscription {
     }
 
     /** Connects and subscribes. Resolves after this attempt, whatever its outcome, and retries in the background. */
-    async connect(): Promise<void> {
+    async #connect(): Promise<void> {
         stopTimer(this.#reconnectTimer);
         const subscriber = this.#createSubscriber();
         this.#subscriber = subscriber;
@@ -96,7 +99,7 @@ export class Subscription {
     /** Must be called when the command connection has recovered, possibly on another server. */
     onPublisherRestored(): void {
         if (this.#state === 'closed') return;
-        if (this.#subscriber === undefined) void this.connect();
+        if (this.#subscriber === undefined) void this.#connect();
         else if (this.#state !== 'inactive') void this.#confirm(this.#subscriber);
     }
 
@@ -131,7 +134,7 @@ export class Subscription {
     #onDisconnected(): void {
         if (this.#state === 'closed') return;
         this.#subscriber = undefined;
-        this.#reconnectTimer = startTimer(this.#backoff.nextDelay(), () => void this.connect());
+        this.#reconnectTimer = startTimer(this.#backoff.nextDelay(), () => void this.#connect());
         this.#setState('inactive');
     }
 

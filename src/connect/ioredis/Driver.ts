@@ -1,0 +1,177 @@
+import { Cluster, Command, Redis } from 'ioredis';
+import { formatAddress } from '../../config/Endpoint';
+import { Backoff } from '../../retry';
+import { startTimer, stopTimer } from '../../time';
+import type { Script } from '../Script';
+import { checkClusterNode, clusterAddressOf, observeClient } from './clientEvents';
+import type { ClientEvents } from './clientEvents';
+import { isClusterClient } from './RedisClient';
+import type { Argument, NodeClient, RedisClient } from './RedisClient';
+import { StallDetector } from './StallDetector';
+import { Subscription } from './Subscription';
+import type { MessageHandler } from './Subscription';
+import { WriteBatcher } from './WriteBatcher';
+
+export type { Argument } from './RedisClient';
+export type { MessageHandler } from './Subscription';
+
+/** A server that accepts writes. */
+export interface Primary {
+    readonly address: string;
+    /** Identifies the current connection to the server. Undefined before the first one. */
+    socket(): object | undefined;
+    /** Sends one command, without resending it. */
+    call(command: string, ...args: Argument[]): Promise<unknown>;
+}
+
+const DECODE_AS_TEXT = { replyEncoding: 'utf8' } as const;
+
+/**
+ * The only way to ioredis from outside this directory. It hides the differences between standalone, Sentinel and
+ * Cluster clients, and reconnects until it is closed.
+ *
+ * It sends each request once. A request made while disconnected waits for one connection attempt. Errors are those of
+ * ioredis.
+ */
+export class Driver {
+    /** Identifies the deployment in messages. Never contains credentials. */
+    readonly address: string;
+    readonly #client: RedisClient;
+    readonly #refreshOptions: () => void;
+    readonly #batcher: WriteBatcher | undefined;
+    #stallDetector: StallDetector | undefined;
+    #subscription: Subscription | undefined;
+    #reconnectTimer: NodeJS.Timeout | undefined;
+    #isClosed = false;
+
+    /**
+     * Takes ownership of a client that is not connected yet.
+     *
+     * @param refreshOptions looks up the address and the credentials again, for the next connection attempt
+     */
+    constructor(client: RedisClient, address: string, refreshOptions?: () => void) {
+        this.address = address;
+        this.#client = client;
+        this.#refreshOptions = () => {
+            if (!this.#isClosed) refreshOptions?.();
+        };
+        this.#batcher = isClusterClient(client) ? undefined : new WriteBatcher(client);
+    }
+
+    get isReady(): boolean {
+        return this.#client.status === 'ready';
+    }
+
+    /** Undefined before {@link subscribe}. */
+    get subscription(): Subscription | undefined {
+        return this.#subscription;
+    }
+
+    /**
+     * Starts watching the client, which connects with its first request.
+     *
+     * @param stallTimeoutMs for how long a server may be silent before its connection is replaced
+     */
+    start(stallTimeoutMs: number, events: ClientEvents): void {
+        for (const event of ['close', 'end', '-node']) this.#client.on(event, this.#refreshOptions);
+        observeClient(this.#client, this.address, events);
+        this.#client.on('ready', () => this.#subscription?.onPublisherRestored());
+        this.#reconnectWhenEnded();
+        this.#stallDetector = new StallDetector(stallTimeoutMs, () => this.#nodeClients());
+        this.#stallDetector.start();
+    }
+
+    /** Disconnects immediately. Pending requests fail. */
+    close(): void {
+        this.#isClosed = true;
+        stopTimer(this.#reconnectTimer);
+        this.#stallDetector?.stop();
+        this.#subscription?.close();
+        this.#client.disconnect();
+    }
+
+    /** Runs a script from the server's cache. */
+    evalsha({ sha }: Script, keys: readonly string[], args: readonly Argument[]): Promise<unknown> {
+        const client = this.#client;
+        const commandArgs = [sha, keys.length, ...keys, ...args] as const;
+        this.#batcher?.beforeWrite();
+        // The application's client may come from another version of ioredis, with a different Command class.
+        if (!(client instanceof Redis || client instanceof Cluster)) return client.evalsha(...commandArgs);
+        // `client.evalsha` passes the arguments through `Array.prototype.flat`, which costs 10% of throughput.
+        const command = new Command('evalsha', undefined, DECODE_AS_TEXT);
+        command.args = commandArgs.map(String);
+        return client.sendCommand(command) as Promise<unknown>;
+    }
+
+    /** Uploads and runs a script. Unlike SCRIPT LOAD, this reaches the shard of the keys. */
+    eval({ text }: Script, keys: readonly string[], args: readonly Argument[]): Promise<unknown> {
+        this.#batcher?.beforeWrite();
+        return this.#client.eval(text, keys.length, ...keys, ...args);
+    }
+
+    /** Returns every primary of a Cluster, or the only server of any other topology. */
+    primaries(): Primary[] {
+        const client = this.#client;
+        const nodes = isClusterClient(client) ? client.nodes('master') : [];
+        // A disconnected Cluster knows no nodes. Its client fails with the cause, where an empty list would hide it.
+        if (nodes.length === 0) return [toPrimary(client, this.address)];
+        return nodes.map((node) => toPrimary(node, formatAddress(node.options)));
+    }
+
+    /** Returns the server to which a key is sent, or undefined if a Cluster does not know it. */
+    primaryOf(key: string): Primary | undefined {
+        const client = this.#client;
+        if (!isClusterClient(client)) return toPrimary(client, this.address);
+        const owner = client.slots[new Command('get', [key]).getSlot() ?? 0]?.[0];
+        const node = client.nodes('master').find((primary) => clusterAddressOf(primary) === owner);
+        return node && toPrimary(node, formatAddress(node.options));
+    }
+
+    /**
+     * Resolves if the server at an address, or its successor, serves requests.
+     *
+     * @param probe the request that shows this for a single server
+     */
+    checkHealth(address: string, probe: () => Promise<unknown>): Promise<unknown> {
+        return isClusterClient(this.#client) ? checkClusterNode(this.#client, address) : probe();
+    }
+
+    /** Subscribes to the driver's only channel. Idempotent. Resolves after the first attempt, and never rejects. */
+    async subscribe(channel: string, onMessage: MessageHandler): Promise<void> {
+        if (this.#isClosed) return;
+        this.#subscription ??= new Subscription(channel, onMessage, this.#client, () => this.#createSubscriber());
+        await this.#subscription.firstAttempt;
+    }
+
+    /** Sentinel and Cluster clients are configured to give up after one round, so that their pending calls fail. */
+    #reconnectWhenEnded(): void {
+        const backoff = new Backoff();
+        const reconnect = (): void => void this.#client.connect().catch(() => undefined);
+        this.#client.on('end', () => {
+            stopTimer(this.#reconnectTimer);
+            if (!this.#isClosed) this.#reconnectTimer = startTimer(backoff.nextDelay(), reconnect).ref();
+        });
+    }
+
+    /** Every Cluster node relays every message, so any primary will do. */
+    #createSubscriber(): NodeClient | undefined {
+        const nodes = isClusterClient(this.#client) ? this.#client.nodes('master') : [this.#client];
+        const subscriber = nodes[Math.floor(Math.random() * nodes.length)]?.duplicate({ retryStrategy: null });
+        subscriber?.on('end', this.#refreshOptions);
+        return subscriber;
+    }
+
+    #nodeClients(): NodeClient[] {
+        const clients = isClusterClient(this.#client) ? this.#client.nodes('all') : [this.#client];
+        const subscriber = this.#subscription?.client;
+        return subscriber === undefined ? clients : [...clients, subscriber];
+    }
+}
+
+function toPrimary(client: RedisClient, address: string): Primary {
+    return {
+        address,
+        socket: () => (isClusterClient(client) ? undefined : client.stream),
+        call: (command, ...args) => client.call(command, ...args),
+    };
+}
