@@ -35,6 +35,9 @@ const BACKEND_LOST =
 const UNAVAILABLE =
     /^(LOADING|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|BUSY|NOREPLICAS|UNBLOCKED)|READONLY|WAIT cannot be used with|max number of clients/;
 
+/** Replies that precede the execution of a script. Any other error can interrupt one that has already written. */
+const UNEXECUTED = /^(LOADING|MASTERDOWN|CLUSTERDOWN|BUSY|NOSCRIPT|NOAUTH)|READONLY/;
+
 const BAD_CREDENTIALS = /NOAUTH|WRONGPASS|invalid password/;
 const MISSING_PERMISSION = /NOPERM|ACL failure|can't (run|access|publish)/;
 const WRONG_TOPOLOGY = /^(MOVED|CROSSSLOT)|cluster support disabled|unknown command .?(sentinel|cluster)/i;
@@ -85,6 +88,11 @@ export function failureKind(error: unknown): FailureKind {
     if (message.startsWith('NOSCRIPT')) return 'script-missing';
     if (isConnectionClosed(error) || BACKEND_LOST.test(message)) return 'disconnected';
     return isReadOnlyReply(error) || REDIRECTION_LIMIT.test(message) ? 'rerouted' : 'final';
+}
+
+/** Tests whether the server has certainly not executed a script that failed. */
+export function wasRefusedUnexecuted(error: unknown): boolean {
+    return UNEXECUTED.test(messageOf(error));
 }
 
 /** Tests whether an error only says that the connection is gone, without the reason. */

@@ -1,6 +1,7 @@
 /* Operations on locks that any process may hold. */
 import { badArgument } from '../errors';
 import { parseHolderId } from '../store/holderId';
+import { forcedRelease } from '../store/LockStore';
 import type { LockStore } from '../store/LockStore';
 import type { ForeignHolder, HolderSelector, LockHolder, LockInfo } from './LockInfo';
 
@@ -29,7 +30,7 @@ export async function forceRelease(store: LockStore, key: string, holder: Holder
     const { holderIds } = await store.inspect(key);
     // The store compares exact values itself: `inspect` truncates a foreign one, and omits a Redlock minority.
     const values = name === 'owner' ? holderIds.filter((id) => parseHolderId(id)?.owner === value) : [value];
-    const releases = await Promise.all(values.map((holderId) => store.release(key, holderId, 0)));
+    const releases = await Promise.all(values.map((holderId) => store.release(forcedRelease(key, holderId))));
     return releases.includes(true) && holderIds.length > 0;
 }
 

@@ -25,6 +25,9 @@ export interface LockStore {
     /** Whether the store can currently tell that this client is alive from its subscription. */
     readonly isLivenessDetectable: boolean;
 
+    /** Whether closing now would abandon a release. */
+    readonly hasPendingReleases: boolean;
+
     /** Connects. After a failure, the store keeps reconnecting until it is closed. */
     open(listener: StoreListener): Promise<void>;
 
@@ -55,17 +58,36 @@ export interface LockStore {
     renew(key: string, holderId: string, ttl: number): Promise<boolean>;
 
     /**
-     * Releases a lock, a reservation or a position in the wait queue.
+     * Releases a lock, a reservation or a position in the wait queue. After a transient error, the store keeps
+     * delivering the release in the background, ahead of any later request that it affects.
      *
-     * @param retainFor how much longer the key stays locked (the rest of `minHoldTime`)
      * @returns whether the holder held the lock
      */
-    release(key: string, holderId: string, retainFor: number): Promise<boolean>;
+    release(release: Release): Promise<boolean>;
 
     inspect(key: string): Promise<StoredLock>;
 
     /** Finds the keys that match a Redis glob pattern and may be locked by one of our holders. */
     list(pattern: string): Promise<string[]>;
+}
+
+/** Gives up whatever one holder id has on one key. Times are on the monotonic clock. */
+export interface Release {
+    readonly key: string;
+    readonly holderId: string;
+    /** The holder requested nothing before this time. */
+    readonly requestedAt: number;
+    /** The key stays locked until then (`minHoldTime`). */
+    readonly retainUntil: number;
+    /** By then the key has expired anyway, so the release is no longer retried. */
+    readonly expiresAt: number;
+    /** Undoes a transfer: the lock returns to this holder id, with its expiry unchanged, instead of becoming free. */
+    readonly returnTo?: string;
+}
+
+/** The release of another caller's lock. It is attempted once, because the holder may go on using its id. */
+export function forcedRelease(key: string, holderId: string): Release {
+    return { key, holderId, requestedAt: -Infinity, retainUntil: 0, expiresAt: 0 };
 }
 
 export interface StoreListener {

@@ -1,6 +1,7 @@
 import type { Primary, RedisConnection } from '../connect/RedisConnection';
 import type { Settings } from '../config/settings';
 import { badArgument } from '../errors';
+import { timeUntil } from '../time';
 import { hasStrayBraces, scriptKeysFor } from './auxiliaryKeys';
 import type { ScriptKeys } from './auxiliaryKeys';
 import { escapeGlob } from './glob';
@@ -8,14 +9,18 @@ import { GracePeriod } from './GracePeriod';
 import type { GraceArguments } from './GracePeriod';
 import { MAX_HOLDER_ID_BYTES, parseHolderId, permitsOf } from './holderId';
 import { POLL_INTERVAL_MS } from './LockStore';
-import type { AcquireReply, Contended, LockStore, StoredLock, StoreListener } from './LockStore';
+import type { AcquireReply, Contended, LockStore, Release, StoredLock, StoreListener } from './LockStore';
 import { probeOptions, probeScripts } from './probes';
+import { ReleaseQueue } from './ReleaseQueue';
 import { ACQUIRE, CHANNEL_PREFIX, INSPECT, RELEASE, RENEW, SHARED_VALUE, TRANSFER } from './scripts';
 import type { ContendedReply, GraceReply, InspectReply } from './scripts';
 
 /** A waiter polls this much later for each waiter ahead of it, so that a long queue does not flood Redis. */
 const POLL_DELAY_PER_POSITION_MS = 10;
 const MAX_POLL_INTERVAL_MS = 10_000;
+
+/** A transfer never shortens a lock, so this TTL leaves its expiry unchanged. */
+const KEEP_EXPIRY_MS = 1;
 
 const SCAN_BATCH_SIZE = 1000;
 
@@ -24,12 +29,17 @@ export class RedisStore implements LockStore {
     readonly #connection: RedisConnection;
     readonly #settings: Settings;
     readonly #gracePeriod: GracePeriod;
+    readonly #releases: ReleaseQueue;
     #listener: StoreListener | undefined;
 
     constructor(connection: RedisConnection, settings: Settings) {
         this.#connection = connection;
         this.#settings = settings;
         this.#gracePeriod = new GracePeriod(settings);
+        this.#releases = new ReleaseQueue(
+            (release) => this.#sendRelease(release),
+            (time) => connection.mayHaveRunSince(time),
+        );
     }
 
     get address(): string {
@@ -38,6 +48,10 @@ export class RedisStore implements LockStore {
 
     get isLivenessDetectable(): boolean {
         return this.#connection.isLivenessDetectable;
+    }
+
+    get hasPendingReleases(): boolean {
+        return !this.#releases.isEmpty;
     }
 
     async open(listener: StoreListener): Promise<void> {
@@ -49,6 +63,7 @@ export class RedisStore implements LockStore {
             },
             onConnectionRestored: (address, downtimeMs) => {
                 this.#gracePeriod.onConnectionRestored();
+                this.#releases.repeatRecent(address);
                 listener.onConnectionRestored(address, downtimeMs);
             },
         });
@@ -56,6 +71,7 @@ export class RedisStore implements LockStore {
     }
 
     close(): void {
+        this.#releases.close();
         this.#connection.close();
     }
 
@@ -70,48 +86,43 @@ export class RedisStore implements LockStore {
     }
 
     async acquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply> {
+        const keys = this.#keysFor(key);
         const grace = this.#gracePeriod.grantArguments();
         const args =
             grace.length === 0 && ticket === undefined ? [holderId, ttl] : [holderId, ttl, ticket ?? '', ...grace];
-        const reply = (await this.#connection.runReplicated(ACQUIRE, this.#keysFor(key), args, isSuccess)) as
+        const send = (): Promise<unknown> => this.#connection.runReplicated(ACQUIRE, keys, args, isSuccess);
+        const reply = (await this.#releases.request(key, holderId, send, isSuccess)) as
             number | ContendedReply | GraceReply;
         if (typeof reply !== 'number') {
             if (reply[0] === 'contended') return this.#toContended(reply);
-            throw this.#gracePeriod.error(this.#connection.addressOf(this.#keysFor(key)[0]), reply[1]);
+            throw this.#gracePeriod.error(this.#connection.addressOf(keys[0]), reply[1]);
         }
         if (this.#wasResentWithoutHoldOff(grace)) return this.acquire(key, holderId, ttl, ticket);
         return { status: 'granted', fencingToken: reply };
     }
 
     async transfer(key: string, previousHolderId: string, holderId: string, ttl: number): Promise<number | undefined> {
-        const args = [previousHolderId, holderId, ttl, ...this.#gracePeriod.grantArguments()];
-        const reply = (await this.#connection.runReplicated(TRANSFER, this.#keysFor(key), args, isSuccess)) as
-            number | GraceReply;
-        if (typeof reply !== 'number')
-            throw this.#gracePeriod.error(this.#connection.addressOf(this.#keysFor(key)[0]), reply[1]);
-        return reply === 0 ? undefined : reply;
+        const send = (): Promise<number> => this.#sendTransfer(key, previousHolderId, holderId, ttl);
+        return (await this.#releases.request(key, holderId, send, isSuccess)) || undefined;
     }
 
     async renew(key: string, holderId: string, ttl: number): Promise<boolean> {
-        const grace = this.#gracePeriod.reclaimArguments();
+        const args = [holderId, ttl, ...this.#gracePeriod.reclaimArguments()];
         const allKeys = this.#keysFor(key);
         // A script with a single key also works while its Cluster slot is being migrated.
         const keys = permitsOf(holderId) === 1 ? [allKeys[0]] : allKeys;
-        return (await this.#connection.runReplicated(RENEW, keys, [holderId, ttl, ...grace], isSuccess)) === 1;
+        const send = (): Promise<unknown> => this.#connection.runReplicated(RENEW, keys, args, isSuccess);
+        return (await this.#releases.request(key, holderId, send, isSuccess)) === 1;
     }
 
-    async release(key: string, holderId: string, retainFor: number): Promise<boolean> {
-        const grace = this.#gracePeriod.reclaimArguments();
-        const args = retainFor === 0 && grace.length === 0 ? [holderId] : [holderId, retainFor, ...grace];
-        return (await this.#connection.run(RELEASE, this.#keysFor(key), args)) === 1;
+    release(release: Release): Promise<boolean> {
+        return this.#releases.add(release);
     }
 
     async inspect(key: string): Promise<StoredLock> {
-        const [pttl, waiters, holderIds] = (await this.#connection.run(
-            INSPECT,
-            this.#keysFor(key),
-            [],
-        )) as InspectReply;
+        const send = (): Promise<unknown> => this.#connection.run(INSPECT, this.#keysFor(key), []);
+        const reply = await this.#releases.request(key, undefined, send, () => false);
+        const [pttl, waiters, holderIds] = reply as InspectReply;
         return { holderIds, expiresIn: pttl === -1 ? Infinity : Math.max(pttl, 0), waiters };
     }
 
@@ -122,6 +133,23 @@ export class RedisStore implements LockStore {
             .map((primary) => scanLockKeys(primary, escapeGlob(prefix) + pattern));
         const lockKeys = new Set((await Promise.all(scans)).flat());
         return [...lockKeys].map((lockKey) => lockKey.slice(prefix.length));
+    }
+
+    #sendRelease({ key, holderId, retainUntil, returnTo }: Release): Promise<unknown> {
+        if (returnTo !== undefined) return this.#sendTransfer(key, holderId, returnTo, KEEP_EXPIRY_MS);
+        const retainFor = timeUntil(retainUntil);
+        const grace = this.#gracePeriod.reclaimArguments();
+        const args = retainFor === 0 && grace.length === 0 ? [holderId] : [holderId, retainFor, ...grace];
+        return this.#connection.run(RELEASE, this.#keysFor(key), args);
+    }
+
+    /** Resolves to the fencing token, or 0. */
+    async #sendTransfer(key: string, previousHolderId: string, holderId: string, ttl: number): Promise<number> {
+        const keys = this.#keysFor(key);
+        const args = [previousHolderId, holderId, ttl, ...this.#gracePeriod.grantArguments()];
+        const reply = (await this.#connection.runReplicated(TRANSFER, keys, args, isSuccess)) as number | GraceReply;
+        if (typeof reply === 'number') return reply;
+        throw this.#gracePeriod.error(this.#connection.addressOf(keys[0]), reply[1]);
     }
 
     #keysFor(key: string): ScriptKeys {

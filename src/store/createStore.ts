@@ -9,5 +9,5 @@ export async function createStore(connectionFactory: ConnectionFactory, context:
     const connections = await connectionFactory.resolve(context);
     const { settings } = connectionFactory;
     const stores = connections.map((connection) => new RedisStore(connection, settings));
-    return settings.topology === 'redlock' ? new RedlockStore(stores, settings.ttl) : (stores[0] as LockStore);
+    return settings.topology === 'redlock' ? new RedlockStore(stores) : (stores[0] as LockStore);
 }

@@ -1,3 +1,4 @@
+import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import { Cluster } from 'ioredis';
 import { Cluster as Cluster5 } from 'ioredis5';
@@ -55,6 +56,24 @@ suite('Cluster', () => {
         assert.strictEqual(await cluster.primaryOf('key'), to);
         assert.isTrue(await released);
         assert.isAbove((await nextLease).fencingToken, lease.fencingToken);
+    });
+
+    test('reports no loss while slots move under a steady load', async () => {
+        const lock = await open({ 'options.command_timeout': 60_000 });
+        const tags = ['{first}', '{second}', '{third}'];
+        let isMoving = true;
+        const callers = Array.from({ length: 30 }, async (_, index) => {
+            while (isMoving) await lock.withLock(null, `${tags[index % tags.length]}:${index}`, () => nextIteration());
+        });
+        const moveSlots = async (): Promise<void> => {
+            for (const tag of [...tags, ...tags, ...tags]) {
+                const source = await cluster.primaryOf(tag);
+                await cluster.move(tag, cluster.servers.find((server) => server !== source) ?? assert.fail(), () =>
+                    sleep(30),
+                );
+            }
+        };
+        await Promise.all([...callers, moveSlots().finally(() => (isMoving = false))]);
     });
 
     suite('while a slot migration keeps the keys of a script apart', () => {

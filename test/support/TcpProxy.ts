@@ -21,6 +21,7 @@ interface Link extends Route {
     timer?: NodeJS.Timeout;
     /** The next data from this socket resets the connection. */
     resetOnDataFrom?: Socket;
+    resetAfterText?: string;
 }
 
 const ALL: RouteFilter = () => true;
@@ -104,6 +105,11 @@ export class TcpProxy {
         for (const link of this.#links) link.resetOnDataFrom = link.sockets[message === 'request' ? 0 : 1];
     }
 
+    /** Forwards the next request that contains this text, and resets its connection instead of forwarding the reply. */
+    resetOnReplyTo(text: string): void {
+        for (const link of this.#links) link.resetAfterText = text;
+    }
+
     async stop(): Promise<void> {
         this.disconnect();
         await new Promise((resolve) => this.#server.close(resolve));
@@ -126,6 +132,8 @@ export class TcpProxy {
                 link.sockets[0].resetAndDestroy();
                 return;
             }
+            if (link.resetAfterText !== undefined && data.includes(link.resetAfterText))
+                link.resetOnDataFrom = destination;
             link.backlog.push({ receivedAt: clock(), data, destination });
             this.#forward(link);
         });

@@ -3,7 +3,7 @@ import { assert } from 'chai';
 import type { RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
-import { runMicrotasks } from '../support/eventLoop';
+import { Gate, runMicrotasks } from '../support/eventLoop';
 import { openLock } from '../support/locks';
 import { isLocked } from '../support/lockState';
 import { waitFor } from '../support/waitFor';
@@ -94,16 +94,15 @@ suite('Races and slow replies', () => {
         assert.lengthOf(leases.filter(Boolean), 1);
     });
 
-    test('a failing release is retried only until the TTL has freed the key', async () => {
-        let attempts = 0;
-        store.release = () => {
-            attempts += 1;
-            return Promise.reject(outageError());
-        };
-        const lease = await lock.acquire(null, 'key', { ttl: 300 });
-        assert.isTrue(await lease.release());
-        await waitFor(() => attempts, 3);
-        await sleep(500);
-        assert.strictEqual(attempts, 3);
+    test('a call that is aborted while its request is in flight leaves no lock', async () => {
+        const [acquire, reply] = [store.acquire.bind(store), new Gate()];
+        store.acquire = (...args) => reply.opened.then(() => acquire(...args));
+        const controller = new AbortController();
+        const call = lock.acquire(null, 'key', { signal: controller.signal });
+        controller.abort();
+        await assertRejects(call, 'LOCK_ABORTED');
+        reply.open();
+        await lock.close(null);
+        assert.isEmpty((await store.inspect('key')).holderIds);
     });
 });

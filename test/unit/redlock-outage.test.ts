@@ -1,10 +1,9 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
-import { NEW_TICKET } from '../../src/store/LockStore';
+import { forcedRelease, NEW_TICKET } from '../../src/store/LockStore';
 import { MemoryStore } from '../../src/store/MemoryStore';
 import { RedlockStore } from '../../src/store/redlock/RedlockStore';
 import { assertRejects } from '../support/assertRejects';
-import { realTime, stubTime } from '../support/stubTime';
 import { outageError } from '../support/outageError';
 
 const LONG_MS = 3_600_000;
@@ -20,7 +19,7 @@ suite('Redlock during an outage', () => {
 
     setup(() => {
         nodes = [new MemoryStore(), new MemoryStore(), new MemoryStore()];
-        store = new RedlockStore(nodes, LONG_MS);
+        store = new RedlockStore(nodes);
     });
 
     suite('when the third node has failed and the other two disagree', () => {
@@ -39,7 +38,7 @@ suite('Redlock during an outage', () => {
         test('a try wins without its vote once the previous holder has released', async () => {
             nodes[2].acquire = neverReply;
             const reply = store.acquire('key', 'holder', LONG_MS);
-            await nodes[1].release('key', 'previous holder', 0);
+            await nodes[1].release(forcedRelease('key', 'previous holder'));
             assert.propertyVal(await reply, 'status', 'granted');
         });
 
@@ -58,16 +57,5 @@ suite('Redlock during an outage', () => {
         nodes[1].acquire = nodes[2].acquire = () => afterOtherReplies().then(refuseConnection);
         await assertRejects(store.acquire('key', 'first', LONG_MS), 'NO_QUORUM');
         await assertRejects(store.acquire('key', 'second', LONG_MS), 'NO_QUORUM');
-    });
-
-    test('repeating a release while all nodes are down starts only one series of retries per node', async () => {
-        let retries = 0;
-        stubTime({ startTimer: (_delay, action) => (retries++, realTime.startTimer(LONG_MS, action)) });
-        for (const node of nodes) node.release = refuseConnection;
-        for (let round = 0; round < 10; round++) {
-            await assertRejects(store.release('key', 'holder', 0), 'NO_QUORUM');
-            await nextIteration();
-        }
-        assert.strictEqual(retries, nodes.length);
     });
 });

@@ -2,6 +2,7 @@ import { validateKey } from '../../keys';
 import { forceRelease, inspectLock } from '../../lock/administration';
 import type { LockHolder } from '../../lock/LockInfo';
 import { parseHolderId } from '../../store/holderId';
+import { forcedRelease } from '../../store/LockStore';
 import type { LockStore } from '../../store/LockStore';
 import { ExitCode } from '../exitCodes';
 import { HOLDER_HEADERS, holderCells } from '../format';
@@ -55,7 +56,7 @@ async function deleteForeignLock(store: LockStore, key: string): Promise<number>
     }
     const value = holderIds.find((id) => parseHolderId(id) === undefined);
     // The store truncates long values, so the comparison fails for those too.
-    if (value === undefined || !(await store.release(key, value, 0))) {
+    if (value === undefined || !(await store.release(forcedRelease(key, value)))) {
         return fail(`Key "${key}" was not deleted: its value has changed, or is too large to be a lock.`);
     }
     print(`Deleted the foreign lock "${key}".`);

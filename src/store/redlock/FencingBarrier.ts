@@ -11,31 +11,21 @@ import { monotonicNow, sleep, yieldToEventLoop } from '../../time';
 export class FencingBarrier {
     /** The earliest release time of each grant on the monotonic clock, roughly in ascending order. */
     readonly #releaseTimes = new Map<string, number>();
-    readonly #waits = new Map<string, Promise<void>>();
 
-    delayReleaseUntil(nodeLockId: string, releaseTime: number): void {
+    delayReleaseUntil(grantId: string, releaseTime: number): void {
         const now = monotonicNow();
         if (releaseTime <= now) return;
         for (const [olderId, olderTime] of this.#releaseTimes) {
             if (olderTime > now) break;
             this.#releaseTimes.delete(olderId);
         }
-        this.#releaseTimes.set(nodeLockId, releaseTime);
+        this.#releaseTimes.set(grantId, releaseTime);
     }
 
-    /**
-     * Returns undefined if the grant may be released immediately.
-     *
-     * Releases of one grant share a wait and so keep their order. If a repeated release overtook the first one, that
-     * would find the key gone and report the lock as lost.
-     */
-    wait(nodeLockId: string): Promise<void> | undefined {
-        const releaseTime = this.#releaseTimes.get(nodeLockId) ?? 0;
-        if (releaseTime > monotonicNow() && !this.#waits.has(nodeLockId)) {
-            const wait = waitUntil(releaseTime).then(() => void this.#waits.delete(nodeLockId));
-            this.#waits.set(nodeLockId, wait);
-        }
-        return this.#waits.get(nodeLockId);
+    /** Returns undefined if the grant may be released immediately. */
+    wait(grantId: string): Promise<void> | undefined {
+        const releaseTime = this.#releaseTimes.get(grantId) ?? 0;
+        return releaseTime > monotonicNow() ? waitUntil(releaseTime) : undefined;
     }
 }
 

@@ -1,0 +1,160 @@
+/* The interleavings that a real server produces too rarely. integration/undelivered-releases has the outages. */
+import { setImmediate as nextIteration } from 'node:timers/promises';
+import { assert } from 'chai';
+import { badOption } from '../../src/errors';
+import { RETRY_BATCH_SIZE } from '../../src/retry';
+import type { Release } from '../../src/store/LockStore';
+import { ReleaseQueue } from '../../src/store/ReleaseQueue';
+import { assertRejects } from '../support/assertRejects';
+import { afterTest } from '../support/hooks';
+import { outageError } from '../support/outageError';
+import { realTime, stubTime } from '../support/stubTime';
+import { waitFor } from '../support/waitFor';
+
+/** A message that has been sent, and that the test answers. */
+interface Message {
+    readonly name: string;
+    reply(value: boolean): void;
+    fail(error: Error): void;
+}
+
+suite('ReleaseQueue', () => {
+    let queue: ReleaseQueue;
+    let sent: Message[];
+    let mayHaveRun: boolean;
+
+    const send = (name: string): Promise<boolean> =>
+        new Promise((reply, fail) => void sent.push({ name, reply, fail }));
+    const names = (): string[] => sent.map(({ name }) => name);
+
+    setup(() => {
+        [sent, mayHaveRun] = [[], true];
+        queue = new ReleaseQueue(
+            ({ holderId }) => send(`release ${holderId}`),
+            () => mayHaveRun,
+        );
+        afterTest(() => queue.close());
+    });
+
+    function release(holderId: string, terms: Partial<Release> = {}): Promise<boolean> {
+        return queue.add({ key: 'key', holderId, requestedAt: 0, retainUntil: 0, expiresAt: Infinity, ...terms });
+    }
+
+    function request(holderId: string, key = 'key'): Promise<boolean> {
+        return queue.request(key, holderId, () => send(`request ${holderId}`), Boolean);
+    }
+
+    /** Waits for the message with this index, answers it, and lets the queue react. */
+    async function answer(index: number, outcome: boolean | Error): Promise<void> {
+        await waitFor(() => sent[index]);
+        if (typeof outcome === 'boolean') sent[index]?.reply(outcome);
+        else sent[index]?.fail(outcome);
+        await nextIteration();
+    }
+
+    async function failToRelease(holderId: string, terms?: Partial<Release>, error = outageError()): Promise<void> {
+        const failure = assertRejects(release(holderId, terms));
+        sent.at(-1)?.fail(error);
+        await failure;
+    }
+
+    test('sends nothing twice if replies arrive in order', async () => {
+        const results = Promise.all([request('a'), release('a'), request('b')]);
+        for (const [index, reply] of [true, true, false].entries()) sent[index]?.reply(reply);
+        assert.deepEqual(await results, [true, true, false]);
+        assert.deepEqual(names(), ['request a', 'release a', 'request b']);
+        assert.isTrue(queue.isEmpty);
+    });
+
+    test('repeats a refused request after the release that it overtook, which is not sent twice', async () => {
+        const results = Promise.all([release('a'), request('b')]);
+        await answer(1, false);
+        assert.lengthOf(sent, 2);
+        await answer(0, true);
+        await answer(2, true);
+        assert.deepEqual(await results, [true, true]);
+        assert.deepEqual(names(), ['release a', 'request b', 'request b']);
+    });
+
+    test('fails a refused request while the release that it overtook cannot be delivered', async () => {
+        await failToRelease('a');
+        const failure = assertRejects(request('b'), 'CONNECTION_FAILED');
+        await answer(1, false);
+        await answer(2, outageError());
+        await failure;
+    });
+
+    test('lets a refusal stand if the release is of another key, or began later', async () => {
+        void release('a', { key: 'another key' });
+        const result = request('b');
+        void release('c');
+        await answer(1, false);
+        assert.isFalse(await result);
+    });
+
+    test('repeats a release after the request of its holder that it overtook, and reports the first reply', async () => {
+        void request('a');
+        const released = release('a');
+        await answer(1, true);
+        assert.isTrue(await released);
+        assert.lengthOf(sent, 2);
+        await answer(0, true);
+        await answer(2, false);
+        assert.deepEqual(names(), ['request a', 'release a', 'release a']);
+        assert.isTrue(queue.isEmpty);
+    });
+
+    test('repeats only delivered releases after a reconnect, and each only once at a time', async () => {
+        void release('delivered');
+        void release('in flight');
+        await answer(0, true);
+        queue.repeatRecent('server');
+        queue.repeatRecent('server');
+        await answer(2, false);
+        await answer(1, true);
+        await waitFor(() => queue.isEmpty);
+        assert.deepEqual(names(), ['release delivered', 'release in flight', 'release delivered']);
+    });
+
+    test('probes with one release, and then delivers the others in batches', async () => {
+        const count = 3 * RETRY_BATCH_SIZE;
+        for (let index = 0; index < count; index++) await failToRelease(String(index));
+        await answer(count, outageError());
+        await answer(count + 1, true);
+        assert.lengthOf(sent, count + 2 + RETRY_BATCH_SIZE);
+    });
+
+    test('does not let an unresponsive server delay the releases of another', async () => {
+        await failToRelease('a', {}, outageError('first'));
+        await failToRelease('b', { key: 'another key' }, outageError('second'));
+        await waitFor(() => sent.length, 4);
+    });
+
+    test('drops a release once its key has expired', async () => {
+        const expiresAt = realTime.monotonicNow() + 60_000;
+        await failToRelease('a', { expiresAt });
+        stubTime({ monotonicNow: () => expiresAt });
+        await waitFor(() => queue.isEmpty);
+        assert.lengthOf(sent, 1);
+    });
+
+    test('drops a release that is rejected permanently', async () => {
+        await failToRelease('a', {}, badOption('credential', 'is wrong.'));
+        assert.isTrue(queue.isEmpty);
+    });
+
+    test('sends no release if no request of the holder can have run', async () => {
+        mayHaveRun = false;
+        assert.isFalse(await release('a'));
+        assert.isEmpty(sent);
+    });
+
+    test('drops a failed release if the request ahead of it turned out not to have run', async () => {
+        mayHaveRun = false;
+        const failures = [assertRejects(request('a')), assertRejects(release('a'))];
+        for (const message of sent) message.fail(outageError());
+        await Promise.all(failures);
+        assert.lengthOf(sent, 2);
+        assert.isTrue(queue.isEmpty);
+    });
+});
