@@ -172,7 +172,9 @@ export class RedisStore implements LockStore {
         // An expiry sends no notification either.
         const untilExpiry = pttl < 0 ? Infinity : pttl + 1;
         const retryIn = Math.min(pollInterval, untilExpiry) + position * POLL_DELAY_PER_POSITION_MS;
-        return { status: 'contended', ticket, holderId, retryIn: Math.min(retryIn, MAX_POLL_INTERVAL_MS) };
+        // With a fixed limit, all waiters far back in a long queue would poll at the same moment.
+        const limit = Math.round((MAX_POLL_INTERVAL_MS * (1 + Math.random())) / 2);
+        return { status: 'contended', ticket, holderId, retryIn: Math.min(retryIn, limit) };
     }
 
     /** The connection dropped while the request was in flight, so a restarted server may have granted it. */
