@@ -9,21 +9,29 @@ import type { Release } from './LockStore';
 /** Enough for the releases within a typical replication lag. */
 const RECENT_RELEASE_COUNT = 1000;
 
+/** The number of lists over which the operations are spread by their key, so that searching one stays cheap. */
+const BUCKET_COUNT = 1024;
+
 type Operation = PendingRequest | PendingRelease;
 
 /** An acquire, transfer, renewal or inspection that has not settled. */
 class PendingRequest {
     readonly node: ListNode<Operation>;
+    readonly key: string;
     readonly holderId: string | undefined;
     result: Promise<unknown> | undefined;
 
-    constructor(operations: LinkedList<Operation>, holderId: string | undefined) {
-        this.node = operations.add(this);
+    constructor(bucket: LinkedList<Operation>, key: string, holderId: string | undefined) {
+        this.node = bucket.add(this);
+        this.key = key;
         this.holderId = holderId;
     }
 
     earlierReleases(): PendingRelease[] {
-        return this.node.findEarlier((other) => other instanceof PendingRelease, RETRY_BATCH_SIZE);
+        return this.node.findEarlier(
+            (other): other is PendingRelease => other instanceof PendingRelease && other.release.key === this.key,
+            RETRY_BATCH_SIZE,
+        );
     }
 }
 
@@ -34,15 +42,16 @@ class PendingRelease {
     sending: Promise<unknown> | undefined;
     retry: ListNode<Retry> | undefined;
 
-    constructor(operations: LinkedList<Operation>, release: Release) {
-        this.node = operations.add(this);
+    constructor(bucket: LinkedList<Operation>, release: Release) {
+        this.node = bucket.add(this);
         this.release = release;
     }
 
     earlierRequestsOfHolder(): PendingRequest[] {
-        const { holderId } = this.release;
+        const { key, holderId } = this.release;
         return this.node.findEarlier(
-            (other): other is PendingRequest => other instanceof PendingRequest && other.holderId === holderId,
+            (other): other is PendingRequest =>
+                other instanceof PendingRequest && other.key === key && other.holderId === holderId,
         );
     }
 }
@@ -64,7 +73,8 @@ class PendingRelease {
 export class ReleaseQueue {
     readonly #send: (release: Release) => Promise<unknown>;
     readonly #mayHaveRunSince: (time: number) => boolean;
-    readonly #operationsByKey = new Map<string, LinkedList<Operation>>();
+    /** A Map by key would cost 20% more CPU under load, for the reason given at {@link LinkedList}. */
+    readonly #buckets = Array.from<LinkedList<Operation> | undefined>({ length: BUCKET_COUNT });
     readonly #retries = new RetryScheduler();
     /** A ring buffer of delivered releases. */
     readonly #recent: Release[] = [];
@@ -75,7 +85,7 @@ export class ReleaseQueue {
 
     /**
      * @param send makes one attempt, and resolves to a truthy reply if the holder held the lock
-     * @param mayHaveRunSince whether the server may have run any request that has settled since a monotonic time
+     * @param mayHaveRunSince whether the server may have run a settled request that began since a monotonic time
      */
     constructor(send: (release: Release) => Promise<unknown>, mayHaveRunSince: (time: number) => boolean) {
         this.#send = send;
@@ -83,7 +93,7 @@ export class ReleaseQueue {
     }
 
     get isEmpty(): boolean {
-        return this.#operationsByKey.size === 0;
+        return this.#buckets.every((bucket) => bucket?.isEmpty !== false);
     }
 
     /**
@@ -92,7 +102,7 @@ export class ReleaseQueue {
      * @returns whether the holder held the lock
      */
     add(release: Release): Promise<boolean> {
-        const pending = new PendingRelease(this.#operationsOn(release.key), release);
+        const pending = new PendingRelease(this.#bucketOf(release.key), release);
         if (!this.#dropIfUnneeded(pending)) return (pending.sending = this.#attempt(pending));
         return Promise.resolve(false);
     }
@@ -109,8 +119,8 @@ export class ReleaseQueue {
         send: () => Promise<Reply>,
         isConclusive: (reply: Reply) => boolean,
     ): Promise<Reply> {
-        const request = new PendingRequest(this.#operationsOn(key), holderId);
-        return (request.result = this.#runRequest(key, request, send, isConclusive));
+        const request = new PendingRequest(this.#bucketOf(key), key, holderId);
+        return (request.result = this.#runRequest(request, send, isConclusive));
     }
 
     /** Sends the recent releases again, because after a failover the new primary may have a grant but not its release. */
@@ -118,7 +128,7 @@ export class ReleaseQueue {
         for (const release of this.#recent) {
             if (this.#repeating.has(release) || release.expiresAt <= monotonicNow()) continue;
             this.#repeating.add(release);
-            this.#scheduleRetry(new PendingRelease(this.#operationsOn(release.key), release), server);
+            this.#scheduleRetry(new PendingRelease(this.#bucketOf(release.key), release), server);
         }
     }
 
@@ -128,7 +138,6 @@ export class ReleaseQueue {
     }
 
     async #runRequest<Reply>(
-        key: string,
         request: PendingRequest,
         send: () => Promise<Reply>,
         isConclusive: (reply: Reply) => boolean,
@@ -142,7 +151,7 @@ export class ReleaseQueue {
             }
             return await send();
         } finally {
-            this.#remove(key, request.node);
+            request.node.remove();
         }
     }
 
@@ -159,9 +168,8 @@ export class ReleaseQueue {
         }
         const overtaken = pending.earlierRequestsOfHolder();
         if (overtaken.length > 0) {
-            pending.sending = Promise.allSettled(overtaken.map(({ result }) => result)).then(() =>
-                this.#attempt(pending),
-            );
+            const requests = overtaken.map(async ({ result }) => result);
+            pending.sending = Promise.allSettled(requests).then(() => this.#attempt(pending));
             pending.sending.catch(() => undefined);
         } else {
             const { release } = pending;
@@ -173,7 +181,10 @@ export class ReleaseQueue {
 
     #scheduleRetry(pending: PendingRelease, server: string): void {
         pending.retry = this.#retries.add(server, () => {
-            if (this.#isClosed || pending.release.expiresAt <= monotonicNow()) return void this.#finish(pending);
+            if (this.#isClosed || pending.release.expiresAt <= monotonicNow()) {
+                this.#finish(pending);
+                return undefined;
+            }
             pending.sending = this.#attempt(pending);
             return pending.sending.then(
                 () => true,
@@ -192,17 +203,13 @@ export class ReleaseQueue {
 
     #finish({ release, node }: PendingRelease): void {
         this.#repeating.delete(release);
-        this.#remove(release.key, node);
-    }
-
-    #operationsOn(key: string): LinkedList<Operation> {
-        let operations = this.#operationsByKey.get(key);
-        if (operations === undefined) this.#operationsByKey.set(key, (operations = new LinkedList()));
-        return operations;
-    }
-
-    #remove(key: string, node: ListNode<Operation>): void {
         node.remove();
-        if (this.#operationsByKey.get(key)?.isEmpty) this.#operationsByKey.delete(key);
+    }
+
+    #bucketOf(key: string): LinkedList<Operation> {
+        let index = 0;
+        for (let offset = 0; offset < key.length; offset++)
+            index = (31 * index + key.charCodeAt(offset)) % BUCKET_COUNT;
+        return (this.#buckets[index] ??= new LinkedList());
     }
 }

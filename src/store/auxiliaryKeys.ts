@@ -12,9 +12,10 @@ const HASH_TAG = /^[^{]*\{[^}]+\}/;
  * sharding proxy keeps them on one server. The reserved marker separates them from application data and other locks.
  */
 export function scriptKeysFor(lockKey: string): ScriptKeys {
-    const base = HASH_TAG.test(lockKey)
-        ? `${lockKey}:${RESERVED_MARKER}`
-        : `${lockKey}:${RESERVED_MARKER}:{${lockKey}}`;
+    const base =
+        lockKey.includes('{') && HASH_TAG.test(lockKey)
+            ? `${lockKey}:${RESERVED_MARKER}`
+            : `${lockKey}:${RESERVED_MARKER}:{${lockKey}}`;
     return [lockKey, `${base}:queue`, `${base}:holders`];
 }
 

@@ -93,13 +93,13 @@ export class Driver {
     /** Runs a script from the server's cache. */
     evalsha({ sha }: Script, keys: readonly string[], args: readonly Argument[]): Promise<unknown> {
         const client = this.#client;
-        const commandArgs = [sha, keys.length, ...keys, ...args] as const;
         this.#batcher?.beforeWrite();
         // The application's client may come from another version of ioredis, with a different Command class.
-        if (!(client instanceof Redis || client instanceof Cluster)) return client.evalsha(...commandArgs);
+        if (!(client instanceof Redis || client instanceof Cluster))
+            return client.evalsha(sha, keys.length, ...keys, ...args);
         // `client.evalsha` passes the arguments through `Array.prototype.flat`, which costs 10% of throughput.
         const command = new Command('evalsha', undefined, DECODE_AS_TEXT);
-        command.args = commandArgs.map(String);
+        command.args = [sha, String(keys.length)].concat(keys, args.map(String));
         return client.sendCommand(command) as Promise<unknown>;
     }
 
