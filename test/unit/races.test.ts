@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
-import type { RedisLock } from '../../src';
+import type { Lease, RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { Gate, runMicrotasks } from '../support/eventLoop';
 import { openLock } from '../support/locks';
-import { isLocked } from '../support/lockState';
+import { isLocked, waitForWaiters } from '../support/lockState';
 import { waitFor } from '../support/waitFor';
 import { outageError } from '../support/outageError';
 
@@ -92,6 +92,32 @@ suite('Races and slow replies', () => {
         const rival = await openLock({}, store);
         const leases = await Promise.all([lock.tryAcquire(null, ['a', 'b']), rival.tryAcquire(null, ['b', 'a'])]);
         assert.lengthOf(leases.filter(Boolean), 1);
+    });
+
+    test('renewals of the earlier keys do not hide that a late key of a multi-key lock has expired', async () => {
+        const rival = await openLock({}, store);
+        const acquire = store.acquire.bind(store);
+        const blocker = await rival.acquire(null, 'b');
+        let successor: Lease | undefined;
+        const waiter = lock.acquire(null, ['a', 'b'], { ttl: 600, timeout: Infinity });
+        await waitForWaiters(rival, 'b', 1);
+        // During the grace period after a restart, a renewal recreates any key, even one that had another holder.
+        const renew = store.renew.bind(store);
+        store.renew = async (...args) => (await renew(...args)) || true;
+        store.acquire = async (key, ...args) => {
+            const reply = await acquire(key, ...args);
+            if (key !== 'b' || reply.status !== 'granted') return reply;
+            store.acquire = acquire;
+            successor = await rival.acquire(null, 'b');
+            return reply;
+        };
+        let isAcquired = false;
+        void waiter.then(() => (isAcquired = true));
+        await blocker.release();
+        await waitFor(async () => isAcquired || (successor && (await rival.inspect(null, 'b')).waiters === 1));
+        assert.isFalse(isAcquired);
+        await successor?.release();
+        await waiter;
     });
 
     test('a call that is aborted while its request is in flight leaves no lock', async () => {
