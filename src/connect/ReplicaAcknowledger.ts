@@ -18,8 +18,8 @@ interface Acknowledgement {
 interface WaitQueue {
     inFlight: Promise<unknown>;
     next: Promise<Acknowledgement | undefined> | undefined;
-    /** Once a server needs all replicas it always will, so it is not asked again. */
-    needsAllReplicas: boolean;
+    /** How many replicas the last WAIT required. Once a server needs all it always will, so it is not asked again. */
+    required: number | undefined;
 }
 
 /**
@@ -31,9 +31,12 @@ interface WaitQueue {
 export class ReplicaAcknowledger {
     readonly #driver: Driver;
     readonly #settings: Settings;
+    readonly #onFewerReplicas: (address: string, required: number) => void;
     readonly #queues = new WeakMap<object, WaitQueue>();
 
-    constructor(driver: Driver, settings: Settings) {
+    /** @param onFewerReplicas called once per connection to a server that needs fewer replicas than configured */
+    constructor(driver: Driver, settings: Settings, onFewerReplicas: (address: string, required: number) => void) {
+        this.#onFewerReplicas = onFewerReplicas;
         this.#driver = driver;
         this.#settings = settings;
     }
@@ -82,7 +85,7 @@ export class ReplicaAcknowledger {
         const queue = this.#queues.get(socket) ?? {
             inFlight: Promise.resolve(),
             next: undefined,
-            needsAllReplicas: false,
+            required: undefined,
         };
         this.#queues.set(socket, queue);
         if (queue.next === undefined) {
@@ -98,9 +101,12 @@ export class ReplicaAcknowledger {
     async #sendWait(primary: Primary, socket: object, queue: WaitQueue): Promise<Acknowledgement | undefined> {
         try {
             const { replicas } = this.#settings;
-            const required = queue.needsAllReplicas ? replicas : requiredReplicas(await readStats(primary), replicas);
-            const received = required === 0 ? 0 : Number(await primary.call('wait', required, this.#waitTimeout()));
-            queue.needsAllReplicas = required === replicas;
+            const required =
+                queue.required === replicas ? replicas : requiredReplicas(await readStats(primary), replicas);
+            // Also for zero replicas: a primary that has just been demoted looks like a promoted one, but rejects WAIT.
+            const received = Number(await primary.call('wait', required, this.#waitTimeout()));
+            if (required < replicas && queue.required === undefined) this.#onFewerReplicas(primary.address, required);
+            queue.required = required;
             return primary.socket() === socket ? { received, required } : undefined;
         } catch (error) {
             if (failureKind(error) === 'disconnected') return undefined;

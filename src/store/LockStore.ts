@@ -1,3 +1,5 @@
+import type { ConnectionListener } from '../connect/OutageTracker';
+
 /** The ticket with which a waiter joins the end of the wait queue. */
 export const NEW_TICKET = 0;
 
@@ -90,11 +92,9 @@ export function forcedRelease(key: string, holderId: string): Release {
     return { key, holderId, requestedAt: -Infinity, retainUntil: 0, expiresAt: 0 };
 }
 
-export interface StoreListener {
+export interface StoreListener extends ConnectionListener {
     /** @param holderId the waiter that should retry. Undefined means all, because notifications may have been lost. */
     onNotification(holderId?: string): void;
-    onConnectionLost(address: string, cause: Error): void;
-    onConnectionRestored(address: string, downtimeMs: number): void;
 }
 
 export type AcquireReply = Granted | Contended;

@@ -57,6 +57,7 @@ export class RedisStore implements LockStore {
     async open(listener: StoreListener): Promise<void> {
         this.#listener = listener;
         await this.#connection.open(() => probeScripts(this.#connection, this.#settings), {
+            onFewerReplicas: (address, required) => listener.onFewerReplicas?.(address, required),
             onConnectionLost: (address, cause) => {
                 this.#gracePeriod.onConnectionLost();
                 listener.onConnectionLost(address, cause);

@@ -1,5 +1,6 @@
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
+import { ACQUIRE } from '../../src/store/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
@@ -8,6 +9,7 @@ import { RedisCluster } from '../support/RedisCluster';
 import { RedisServer } from '../support/RedisServer';
 import { ReplicatedPair } from '../support/ReplicatedPair';
 import { startShardingProxy } from '../support/shardingProxy';
+import { openObservedLock, TelemetryRecorder } from '../support/telemetry';
 import { waitFor } from '../support/waitFor';
 
 /** Longer than any test, so that no scheduled renewal or expiry can explain a result. */
@@ -143,6 +145,31 @@ suite('A failover with options.replicas', () => {
         await waitFor(async () => (await pair.replica.client.info('stats')).includes('sync_full:1'));
         await newReplica.kill();
         assert.match((await assertRejects(lock.tryAcquire(null, 'key'))).message, /0 of 1 replicas/);
+    });
+
+    test('a promoted replica that serves alone is logged once', async function () {
+        if (!(await revealsPromotion(pair.replica))) this.skip();
+        await pair.crashAndFailOver();
+        const recorder = new TelemetryRecorder();
+        const observed = await openObservedLock(recorder, { ...pair.settings, ...REPLICAS });
+        for (const key of ['a', 'b']) await observed.withLock(null, key, () => undefined);
+        assert.lengthOf(recorder.linesMatching(/^warn .*0 of 1 replicas \(options\.replicas\)/), 1);
+    });
+
+    test('a primary that is demoted between a grant and its acknowledgement confirms nothing', async () => {
+        // Without its count of synchronizations, the demoted primary's statistics are those of a promoted replica.
+        await pair.primary.client.script('LOAD', ACQUIRE.text);
+        await pair.primary.client.config('RESETSTAT');
+        pair.replicationLink.partition();
+        lock = await open({ 'options.command_timeout': 60_000 });
+        pair.endpoint.partitionAfter(ACQUIRE.sha);
+        const failure = assertRejects(lock.tryAcquire(null, 'key'), 'CONNECTION_FAILED');
+        await waitFor(() => pair.primary.client.exists('key'));
+        await pair.promoteReplica();
+        await pair.primary.client.replicaof(pair.replica.host, pair.replica.port);
+        await waitFor(async () => (await pair.primary.client.info('replication')).includes('master_link_status:up'));
+        pair.endpoint.heal();
+        await failure;
     });
 
     test('concurrent grants share their WAIT commands', async () => {

@@ -21,7 +21,6 @@ interface Link extends Route {
     timer?: NodeJS.Timeout;
     /** The next data from this socket resets the connection. */
     resetOnDataFrom?: Socket;
-    resetAfterText?: string;
 }
 
 const ALL: RouteFilter = () => true;
@@ -39,6 +38,7 @@ export class TcpProxy {
     #connectionCount = 0;
     #delay = { ms: 0, applies: NONE };
     #isPartitioned = NONE;
+    #trigger: { readonly text: string; readonly action: (link: Link) => unknown } | undefined;
 
     private constructor(targetPort: number) {
         this.#targetPort = targetPort;
@@ -107,7 +107,12 @@ export class TcpProxy {
 
     /** Forwards the next request that contains this text, and resets its connection instead of forwarding the reply. */
     resetOnReplyTo(text: string): void {
-        for (const link of this.#links) link.resetAfterText = text;
+        this.#trigger = { text, action: (link) => (link.resetOnDataFrom = link.sockets[1]) };
+    }
+
+    /** Forwards the next request that contains this text, and then begins a {@link partition}. */
+    partitionAfter(text: string): void {
+        this.#trigger = { text, action: () => this.partition() };
     }
 
     async stop(): Promise<void> {
@@ -132,10 +137,11 @@ export class TcpProxy {
                 link.sockets[0].resetAndDestroy();
                 return;
             }
-            if (link.resetAfterText !== undefined && data.includes(link.resetAfterText))
-                link.resetOnDataFrom = destination;
             link.backlog.push({ receivedAt: clock(), data, destination });
             this.#forward(link);
+            if (this.#trigger === undefined || !data.includes(this.#trigger.text)) return;
+            this.#trigger.action(link);
+            this.#trigger = undefined;
         });
         // Every error is followed by a close event.
         source.on('error', () => undefined);
