@@ -5,51 +5,111 @@ import { setTimeout as sleep } from 'node:timers/promises';
 const KILL_TIMEOUT_MS = 5000;
 const POLL_INTERVAL_MS = 50;
 
-/** Identifies a command and the processes that it starts. */
-export interface ProcessTree {
+interface ProcessInfo {
     readonly pid: number;
-    /** Whether the command leads its own process group. */
-    readonly isGroupLeader: boolean;
-    /**
-     * A `NAME=value` entry in the command's environment that is unique to this run. Descendants inherit it, so it
-     * identifies them even after they have changed their process group or lost their parent.
-     */
-    readonly envMarker: string;
+    readonly parent: number;
+    readonly group: number;
+    readonly session: number;
+    /** Clock ticks since boot. It tells a process from a later one with the same pid. */
+    readonly startTime: number;
+    readonly isZombie: boolean;
 }
 
 /**
- * Sends a signal to every process of the tree. Signal 0 only checks that they exist.
+ * A command and the processes that it starts.
  *
- * @returns whether any process was still running
+ * A descendant can lose its parent, leave its process group and session, and replace its environment, so no single one
+ * of these identifies it. A process is a member if any of them links it to the tree, and then stays one: the SIGTERM
+ * that ends its parent may cut its last link.
  */
-export function signalTree(tree: ProcessTree, signal: NodeJS.Signals | 0): boolean {
-    return findTargets(tree).filter((pid) => trySignal(pid, signal)).length > 0;
+export class ProcessTree {
+    readonly #pid: number;
+    readonly #isDetached: boolean;
+    readonly #envMarker: string;
+    readonly #startTime: number;
+    /** The start time of each known member, by pid. */
+    readonly #startTimes = new Map<number, number>();
+
+    /**
+     * @param isDetached whether the command leads its own session and process group
+     * @param envMarker a `NAME=value` entry in the command's environment that is unique to this run
+     */
+    constructor(pid: number, isDetached: boolean, envMarker: string) {
+        this.#pid = pid;
+        this.#isDetached = isDetached;
+        this.#envMarker = envMarker;
+        this.#startTime = readProcess(pid)?.startTime ?? 0;
+        this.#startTimes.set(pid, this.#startTime);
+    }
+
+    /**
+     * Sends a signal to every member. Signal 0 only checks that they exist.
+     *
+     * @returns whether any was still running
+     */
+    signal(signal: NodeJS.Signals | 0): boolean {
+        return this.#findTargets().filter((pid) => trySignal(pid, signal)).length > 0;
+    }
+
+    /** Sends SIGTERM, then SIGKILL if necessary, and resolves when every member has exited. */
+    async terminate(): Promise<void> {
+        const killAt = performance.now() + KILL_TIMEOUT_MS;
+        this.signal('SIGTERM');
+        while (this.signal(performance.now() < killAt ? 0 : 'SIGKILL')) await sleep(POLL_INTERVAL_MS);
+    }
+
+    /** Only Linux lists processes in /proc. Elsewhere the best target is the process group, written as a negative pid. */
+    #findTargets(): number[] {
+        if (!existsSync('/proc/self/stat')) return [this.#isDetached ? -this.#pid : this.#pid];
+        const pids = readdirSync('/proc').map(Number).filter(Number.isInteger);
+        const candidates = pids
+            .flatMap((pid) => readProcess(pid) ?? [])
+            .filter(({ pid, startTime, isZombie }) => pid !== process.pid && startTime >= this.#startTime && !isZombie);
+
+        const self = readProcess(process.pid);
+        const members = new Set(candidates.filter((candidate) => this.#isKnownMember(candidate)));
+        // Iterating over a Set also visits the entries that are added meanwhile.
+        for (const { pid, group, session, startTime } of members) {
+            this.#startTimes.set(pid, startTime);
+            for (const other of candidates) {
+                // Our own group and session also contain the caller's processes, such as the rest of a pipeline.
+                const sharesGroup = other.group === group && group !== self?.group;
+                const sharesSession = other.session === session && session !== self?.session;
+                if (other.parent === pid || sharesGroup || sharesSession) members.add(other);
+            }
+        }
+        return [...members].map(({ pid }) => pid);
+    }
+
+    /** Whether a process is a member regardless of which others are alive. */
+    #isKnownMember({ pid, parent, group, session, startTime }: ProcessInfo): boolean {
+        if (this.#startTimes.get(pid) === startTime || session === this.#pid) return true;
+        // On a terminal the command shares our group. If that group was created for us, its orphans are the command's.
+        if (!this.#isDetached && group === process.pid && readProcess(parent)?.session !== session) return true;
+        return readProcFile(pid, 'environ')?.includes(this.#envMarker) ?? false;
+    }
 }
 
-/** Sends SIGTERM, then SIGKILL if necessary, and resolves when every process of the tree has exited. */
-export async function terminateTree(tree: ProcessTree): Promise<void> {
-    const killAt = performance.now() + KILL_TIMEOUT_MS;
-    signalTree(tree, 'SIGTERM');
-    while (signalTree(tree, performance.now() < killAt ? 0 : 'SIGKILL')) await sleep(POLL_INTERVAL_MS);
+function readProcess(pid: number): ProcessInfo | undefined {
+    // The format is "pid (name) state ppid pgrp session ...", and the name may contain any character. See proc(5).
+    const fields = readProcFile(pid, 'stat')?.replace(/.*\) /s, '').split(' ');
+    if (fields === undefined) return undefined;
+    return {
+        pid,
+        parent: Number(fields[1]),
+        group: Number(fields[2]),
+        session: Number(fields[3]),
+        startTime: Number(fields[19]),
+        isZombie: fields[0] === 'Z',
+    };
 }
 
-/** Only Linux lists processes in /proc. Elsewhere the best target is the process group, written as a negative pid. */
-function findTargets(tree: ProcessTree): number[] {
-    if (!existsSync('/proc/self/stat')) return [tree.isGroupLeader ? -tree.pid : tree.pid];
-    const pids = readdirSync('/proc').map(Number).filter(Number.isInteger);
-    return pids.filter((pid) => pid === tree.pid || isLiveDescendant(pid, tree));
-}
-
-function isLiveDescendant(pid: number, tree: ProcessTree): boolean {
+function readProcFile(pid: number, name: string): string | undefined {
     try {
-        // The format is "pid (name) state ppid pgrp ...", and the name may contain any character.
-        const [state, , group] = readFileSync(`/proc/${pid}/stat`, 'latin1').replace(/.*\) /s, '').split(' ');
-        const isZombie = state === 'Z';
-        if (isZombie) return false;
-        return Number(group) === tree.pid || readFileSync(`/proc/${pid}/environ`).includes(tree.envMarker);
+        return readFileSync(`/proc/${pid}/${name}`, 'latin1');
     } catch {
         // The process has exited, or belongs to another user.
-        return false;
+        return undefined;
     }
 }
 

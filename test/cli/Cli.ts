@@ -17,6 +17,8 @@ export interface CliOptions {
     readonly env?: NodeJS.ProcessEnv;
     /** Runs it on a pseudo-terminal, using `script` from util-linux. */
     readonly terminal?: boolean;
+    /** The bash script that starts it on that terminal, as `"$@"`. */
+    readonly launcher?: string;
 }
 
 export interface CliResult {
@@ -33,9 +35,10 @@ export class Cli {
     readonly exited: Promise<number>;
     readonly #process: ChildProcessWithoutNullStreams;
 
-    constructor(args: readonly string[], { uri = '', env, terminal }: CliOptions = {}) {
+    constructor(args: readonly string[], { uri = '', env, terminal, launcher = 'exec "$@"' }: CliOptions = {}) {
         const words = [process.execPath, BINARY, ...args];
-        const commandLine = words.map((word) => `'${word.replaceAll("'", `'\\''`)}'`).join(' ');
+        const quoted = ['bash', '-c', launcher, 'bash', ...words].map((word) => `'${word.replaceAll("'", `'\\''`)}'`);
+        const commandLine = `exec ${quoted.join(' ')}`;
         const [program = '', ...rest] = terminal ? ['script', '-qec', commandLine, '/dev/null'] : words;
         this.#process = spawn(program, rest, { env: { ...process.env, REDIS_URI: uri, ...env } });
         this.#process.stdout.on('data', (chunk: Buffer) => (this.stdout += chunk.toString()));

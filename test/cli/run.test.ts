@@ -1,9 +1,11 @@
 import { spawnSync } from 'node:child_process';
 import { assert } from 'chai';
+import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 import { Cli, uriOf } from './Cli';
+import type { CliOptions } from './Cli';
 
 /** Short enough that a renewal, and with it the discovery of a loss, comes within a second. */
 const SHORT_TTL = ['--ttl', '3000'];
@@ -164,7 +166,7 @@ suite('redis-lock run', () => {
         async function startJob(options: { terminal: boolean; ignores: string; prologue?: string }): Promise<Job> {
             const { terminal, ignores, prologue = ':' } = options;
             const key = terminal ? 'job:terminal' : 'job:pipe';
-            const job = `timeout 1000 sh -c "trap '' ${ignores}; echo ready; exec sleep 1000"`;
+            const job = `timeout 1000 env -i sh -c "trap '' ${ignores}; echo ready; exec sleep 1000"`;
             const command = ['sh', '-c', `${prologue}; ${job} & echo "pids $PPID $! "; wait`];
             const cli = new Cli(['run', key, ...SHORT_TTL, '--', ...command], { uri: uriOf(server), terminal });
             const pids = /pids (\d+) (\d+) /;
@@ -201,6 +203,46 @@ suite('redis-lock run', () => {
                 assert.strictEqual(await job.cli.exited, 143);
             }),
         );
+
+        /** Runs a script in which `$WORKER` starts a process that would run for a long time. */
+        async function startWorker(key: string, script: string, options: CliOptions, ttl = SHORT_TTL): Promise<Job> {
+            const command = ['sh', '-c', `echo "supervisor $PPID "; ${script}`];
+            const env = { WORKER: 'echo "worker $$ "; exec sleep 1000', ...options.env };
+            const cli = new Cli(['run', key, ...ttl, '--', ...command], { ...options, uri: uriOf(server), env });
+            const pids = /supervisor (\d+) .*worker (\d+) /s;
+            await waitFor(() => pids.test(cli.stdout));
+            const [, cliPid, jobPid] = pids.exec(cli.stdout) ?? [];
+            const job = { cli, key, cliPid: Number(cliPid), jobPid: Number(jobPid) };
+            afterTest(() => [job.jobPid, job.cliPid].filter(isRunning).forEach((pid) => process.kill(pid, 'SIGKILL')));
+            return job;
+        }
+
+        // Only the supervisor may end these workers, so they ignore the SIGHUP of the closing terminal.
+        const WORKER = 'env -i sh -c "trap \'\' HUP; $WORKER"';
+        const ESCAPES = {
+            'its own session': `setsid ${WORKER} & wait`,
+            'no parent': `(${WORKER} &); exec sleep 1000`,
+            'no parent, in another session': `setsid sh -c '(env -i sh -c "$WORKER" &); sleep 1000' & wait`,
+        };
+        for (const [description, script] of Object.entries(ESCAPES)) {
+            test(
+                `a lost lock ends a descendant with its own environment and ${description}`,
+                withAndWithoutTerminal(async (terminal) => {
+                    const job = await startWorker(`escape:${terminal}`, script, { terminal });
+                    await server.client.del(job.key);
+                    await waitFor(() => isRunning(job.cliPid), false);
+                    assert.isFalse(isRunning(job.jobPid));
+                }),
+            );
+        }
+
+        test('a lost lock spares the rest of the pipeline', async () => {
+            const launcher = 'set -m; "$@" | { head -n 2; sh -c "echo reading; cat" && echo spared; }';
+            const job = await startWorker('pipeline', 'sh -c "$WORKER"', { terminal: true, launcher });
+            await waitFor(() => job.cli.stdout.includes('reading'));
+            await server.client.del(job.key);
+            assert.include((await job.cli.result()).stdout, 'spared');
+        });
 
         test('Ctrl-C also ends processes that ignore SIGINT', async () => {
             const job = await startJob({ terminal: true, ignores: 'INT' });

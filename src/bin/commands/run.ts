@@ -6,7 +6,7 @@ import { errorCode, isLockError } from '../../errors';
 import type { Lease, RedisLock } from '../../index';
 import { ExitCode, exitCodeForSignal } from '../exitCodes';
 import { printMessage } from '../output';
-import { signalTree, terminateTree } from '../processTree';
+import { ProcessTree } from '../processTree';
 
 export interface RunOptions {
     readonly try?: boolean;
@@ -74,19 +74,18 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
     const fencingToken = String(lease.fencingToken);
     const env = { ...process.env, REDIS_LOCK_FENCING_TOKEN: fencingToken, [markerName]: fencingToken };
     // On a terminal the command stays in our process group, so it can prompt for input and receives Ctrl-C and Ctrl-Z.
-    const isGroupLeader = !HAS_TERMINAL;
-    const child = spawn(file, args, { env, stdio: 'inherit', detached: isGroupLeader });
+    const isDetached = !HAS_TERMINAL;
+    const child = spawn(file, args, { env, stdio: 'inherit', detached: isDetached });
     if (child.pid === undefined) return reportSpawnFailure(file, (await once(child, 'error'))[0]);
-    const envMarker = `${markerName}=${fencingToken}`;
-    const tree = { pid: child.pid, isGroupLeader, envMarker };
+    const tree = new ProcessTree(child.pid, isDetached, `${markerName}=${fencingToken}`);
     onSignal((signal) => {
         const isDeliveredByTerminal = signal === 'SIGINT' && HAS_TERMINAL;
-        if (!isDeliveredByTerminal) signalTree(tree, signal);
+        if (!isDeliveredByTerminal) tree.signal(signal);
     });
 
     let termination: Promise<void> | undefined;
     const terminate = (): void => {
-        termination ??= terminateTree(tree);
+        termination ??= tree.terminate();
     };
     lease.signal.addEventListener('abort', terminate);
     const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals];
