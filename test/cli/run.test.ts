@@ -102,6 +102,12 @@ suite('redis-lock run', () => {
         assert.match(cli.stderr, /^redis-lock: .*"lost"/m);
     });
 
+    test('does not start the command if the lock is already lost', async () => {
+        const env = { NODE_OPTIONS: `--require ${JSON.stringify(require.resolve('./loseLeaseEarly'))}` };
+        const cli = new Cli(['run', 'early', '--', 'echo', 'ran'], { uri: uriOf(server), env });
+        assert.include(await cli.result(), { stdout: '', exitCode: 76 });
+    });
+
     test('leaves a daemon running if the command completes normally', async () => {
         const daemon = 'while kill -0 $PPID 2>/dev/null; do sleep 0.05; done; echo survived';
         const { stdout } = await run('daemon', '--', 'sh', '-c', `(${daemon}) &`).result();

@@ -75,6 +75,8 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
     const env = { ...process.env, REDIS_LOCK_FENCING_TOKEN: fencingToken, [markerName]: fencingToken };
     // On a terminal the command stays in our process group, so it can prompt for input and receives Ctrl-C and Ctrl-Z.
     const isDetached = !HAS_TERMINAL;
+    // An abort listener would never learn of an earlier loss.
+    lease.signal.throwIfAborted();
     const child = spawn(file, args, { env, stdio: 'inherit', detached: isDetached });
     if (child.pid === undefined) return reportSpawnFailure(file, (await once(child, 'error'))[0]);
     const tree = new ProcessTree(child.pid, isDetached, `${markerName}=${fencingToken}`);
@@ -95,7 +97,7 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
     // Ctrl-C can end the command before our own handler has run.
     await sleep(0);
     // An interrupted command must leave nothing running without the lock. One that completed may have started a daemon.
-    if (code === null || interrupted.aborted) terminate();
+    if (code === null || interrupted.aborted || !lease.isHeld()) terminate();
     await termination;
     return code ?? exitCodeForSignal(signal);
 }
