@@ -121,6 +121,18 @@ suite('redis-lock run', () => {
         assert.strictEqual(await server.client.exists('stopped'), 0);
     });
 
+    for (const name of ['USR1', 'USR2'] as const) {
+        test(`forwards SIG${name} to the command only`, async () => {
+            const worker = 'exec 3<&0; sh -c "echo working; cat; echo survived" <&3';
+            const cli = await startScript(`trap "echo received" ${name}; ${worker} & wait; wait`, name);
+            await waitFor(() => cli.stdout.includes('working'));
+            cli.kill(`SIG${name}`);
+            await waitFor(() => cli.stdout.includes('received'));
+            cli.endInput('');
+            assert.include(await cli.result(), { stdout: 'started\nworking\nreceived\nsurvived\n', exitCode: 0 });
+        });
+    }
+
     test('leaves the wait queue on a signal, without running the command', async () => {
         const observer = await openLock(server.settings);
         const countWaiters = async (): Promise<number> => (await observer.inspect(null, 'queue')).waiters;

@@ -40,8 +40,7 @@ export async function run(
     const { signal } = interrupt;
     let isRunning = false;
     onSignal((name) => {
-        // These ask a running command to do something, such as reopen its log, rather than to stop.
-        if (!(isRunning && name.startsWith('SIGUSR'))) interrupt.abort(name);
+        if (!(isRunning && isUserSignal(name))) interrupt.abort(name);
     });
 
     const announceWait = (): void => printMessage(`Waiting for lock "${key}". "redis-lock inspect" shows its holder.`);
@@ -82,7 +81,8 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
     const tree = new ProcessTree(child.pid, isDetached, `${markerName}=${fencingToken}`);
     onSignal((signal) => {
         const isDeliveredByTerminal = signal === 'SIGINT' && HAS_TERMINAL;
-        if (!isDeliveredByTerminal) tree.signal(signal);
+        if (isUserSignal(signal)) child.kill(signal);
+        else if (!isDeliveredByTerminal) tree.signal(signal);
     });
 
     let termination: Promise<void> | undefined;
@@ -107,6 +107,11 @@ function reportSpawnFailure(file: string, error: unknown): number {
     const isMissing = errorCode(error) === 'ENOENT';
     printMessage(`Cannot run "${file}": ${isMissing ? 'no such file or command' : errorCode(error)}.`);
     return isMissing ? 127 : 126;
+}
+
+/** These ask a command to do something, such as reopen its log. They would kill descendants that do not expect them. */
+function isUserSignal(signal: NodeJS.Signals): boolean {
+    return signal === 'SIGUSR1' || signal === 'SIGUSR2';
 }
 
 function onSignal(handler: (signal: NodeJS.Signals) => void): void {
