@@ -51,10 +51,21 @@ export class ProcessTree {
         return this.#findTargets().filter((pid) => trySignal(pid, signal)).length > 0;
     }
 
+    /** Stops every member with SIGSTOP, which cannot be ignored. Repeats, because a member may fork before it stops. */
+    suspend(): void {
+        const stopped = new Set<number>();
+        for (let previousSize = -1; stopped.size > previousSize;) {
+            previousSize = stopped.size;
+            for (const pid of this.#findTargets()) if (trySignal(pid, 'SIGSTOP')) stopped.add(pid);
+        }
+    }
+
     /** Sends SIGTERM, then SIGKILL if necessary, and resolves when every member has exited. */
     async terminate(): Promise<void> {
         const killAt = performance.now() + KILL_TIMEOUT_MS;
         this.signal('SIGTERM');
+        // A stopped process handles SIGTERM only once it continues.
+        this.signal('SIGCONT');
         while (this.signal(performance.now() < killAt ? 0 : 'SIGKILL')) await sleep(POLL_INTERVAL_MS);
     }
 

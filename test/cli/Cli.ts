@@ -66,6 +66,10 @@ export class Cli {
         this.#process.stdout.destroy();
     }
 
+    write(text: string): void {
+        this.#process.stdin.write(text);
+    }
+
     /** Writes to standard input and closes it. */
     endInput(text: string): void {
         this.#process.stdin.end(text);

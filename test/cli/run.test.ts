@@ -269,6 +269,48 @@ suite('redis-lock run', () => {
             assert.strictEqual(await job.cli.exited, 130);
         });
 
+        suite('job control', () => {
+            /** A shell with job control, which brings the stopped job to the foreground when a line is typed. */
+            const inShell = (job: string): CliOptions => ({
+                terminal: true,
+                launcher: `set -m; ${job}; read; fg; echo "status $?"`,
+            });
+            // The pipe keeps nohup from writing the output to a file.
+            const UNDER_NOHUP = inShell('nohup "$@" 2>&1 | cat');
+            const LONG_TTL = ['--ttl', '600000'];
+            const SCRIPT = 'timeout 1000 sh -c "$WORKER"; true';
+
+            async function waitUntilStopped({ cliPid, jobPid }: Job): Promise<void> {
+                await waitFor(() => stateOf(cliPid) + stateOf(jobPid), 'TT');
+            }
+
+            for (const [description, options] of Object.entries({ nohup: UNDER_NOHUP, plain: inShell('"$@"') })) {
+                test(`Ctrl-Z stops every descendant, and fg continues them (${description})`, async () => {
+                    const job = await startWorker(`suspended:${description}`, SCRIPT, options, LONG_TTL);
+                    job.cli.write('\x1a');
+                    await waitUntilStopped(job);
+                    job.cli.write('\n');
+                    await waitFor(() => stateOf(job.jobPid), 'S');
+                });
+            }
+
+            test('a background job that reads from the terminal stops with every descendant', async () => {
+                const script = 'setsid sh -c "$WORKER" | { read line; echo "$line "; read answer < /dev/tty; }';
+                await waitUntilStopped(await startWorker('background', script, inShell('"$@" & :'), LONG_TTL));
+            });
+
+            test('fg terminates a command whose lock has expired meanwhile', async () => {
+                const options = inShell('set -o pipefail; nohup "$@" 2>&1 | cat');
+                const job = await startWorker('expired', `trap "echo terminated" TERM; ${SCRIPT}`, options);
+                job.cli.write('\x1a');
+                await waitUntilStopped(job);
+                await waitFor(() => server.client.exists(job.key), 0);
+                job.cli.write('\n');
+                assert.match((await job.cli.result()).stdout, /terminated.*status 76/s);
+                assert.isFalse(isRunning(job.jobPid));
+            });
+        });
+
         test('closing the terminal ends the command', async () => {
             const job = await startJob({ terminal: true, ignores: 'HUP' });
             job.cli.kill('SIGKILL');
@@ -287,5 +329,13 @@ suite('redis-lock run', () => {
 
 /** A zombie (state Z) has exited and does not count. */
 function isRunning(pid: number): boolean {
-    return /^[^Z\s]/.test(spawnSync('ps', ['-o', 'stat=', '-p', String(pid)]).stdout.toString());
+    return !['', 'Z'].includes(stateOf(pid));
+}
+
+/** The state that `ps` reports, such as S for sleeping and T for stopped. Empty if there is no such process. */
+function stateOf(pid: number): string {
+    return spawnSync('ps', ['-o', 'stat=', '-p', String(pid)])
+        .stdout.toString()
+        .trim()
+        .charAt(0);
 }

@@ -17,6 +17,8 @@ export interface RunOptions {
 }
 
 const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
+/** Ctrl-Z, and a background job's use of the terminal. */
+const STOP_SIGNALS = ['SIGTSTP', 'SIGTTIN', 'SIGTTOU'] as const;
 const HAS_TERMINAL = [0, 1, 2].some((descriptor) => isatty(descriptor));
 
 /** How long to wait for the lock before telling the user. */
@@ -49,7 +51,10 @@ export async function run(
         return await lock.withLock(null, key, { timeout, ttl, minHoldTime, permits, signal }, (lease) => {
             clearTimeout(notice);
             isRunning = true;
-            return supervise(command, lease, signal);
+            // With a listener for SIGTTOU, a message that we write from the background could be retried forever.
+            return supervise(command, lease, signal).finally(() => {
+                for (const name of STOP_SIGNALS) process.removeAllListeners(name);
+            });
         });
     } catch (error) {
         if (isLockError(error, 'LOCK_ABORTED')) return exitCodeForSignal(signal.reason as NodeJS.Signals);
@@ -62,7 +67,7 @@ export async function run(
 }
 
 /**
- * Starts the command, forwards signals to it, and terminates it if the lease is lost.
+ * Starts the command, forwards signals to it, suspends it with this process, and terminates it if the lease is lost.
  *
  * @param interrupted aborts when this process receives a signal
  */
@@ -74,6 +79,19 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
     const env = { ...process.env, REDIS_LOCK_FENCING_TOKEN: fencingToken, [markerName]: fencingToken };
     // On a terminal the command stays in our process group, so it can prompt for input and receives Ctrl-C and Ctrl-Z.
     const isDetached = !HAS_TERMINAL;
+    let termination: Promise<void> | undefined;
+    const terminate = (): void => {
+        termination ??= tree.terminate();
+    };
+    // A stopped supervisor renews nothing, so the command must never run while it is stopped. This is set up
+    // before the command starts, to leave no gap. The handler runs in a later tick, when `tree` exists.
+    onStopSignal((stopThisProcess) => {
+        tree.suspend();
+        stopThisProcess();
+        if (lease.isHeld()) tree.signal('SIGCONT');
+        else terminate();
+    });
+
     // An abort listener would never learn of an earlier loss.
     lease.signal.throwIfAborted();
     const child = spawn(file, args, { env, stdio: 'inherit', detached: isDetached });
@@ -85,10 +103,6 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
         else if (!isDeliveredByTerminal) tree.signal(signal);
     });
 
-    let termination: Promise<void> | undefined;
-    const terminate = (): void => {
-        termination ??= tree.terminate();
-    };
     lease.signal.addEventListener('abort', terminate);
     const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals];
     // A clean release also aborts the lease's signal.
@@ -119,5 +133,18 @@ function onSignal(handler: (signal: NodeJS.Signals) => void): void {
         // Node.js resets the "ignore SIGHUP" that nohup sets up. Having no terminal is the remaining sign of nohup.
         const isIgnored = signal === 'SIGHUP' && !HAS_TERMINAL;
         process.on(signal, isIgnored ? () => undefined : handler);
+    }
+}
+
+/** @param handler gets a function that stops this process, and returns when it continues */
+function onStopSignal(handler: (stopThisProcess: () => void) => void): void {
+    for (const signal of STOP_SIGNALS) {
+        // Unlike SIGSTOP, the signal's default action does nothing if there is no shell that could continue us.
+        const stopThisProcess = (): void => {
+            process.off(signal, listener).kill(process.pid, signal);
+            process.on(signal, listener);
+        };
+        const listener = (): void => handler(stopThisProcess);
+        process.on(signal, listener);
     }
 }
