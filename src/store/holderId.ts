@@ -45,8 +45,9 @@ export const MAX_HOLDER_ID_BYTES = 2048;
 /** Trace ids come from HTTP headers, so their length is not under the application's control. */
 const MAX_TRACE_ID_LENGTH = 128;
 
+/** The numbers are limited to what a client can write. A longer `at` may not be a valid date. */
 const HOLDER_ID_PATTERN =
-    /^(([\w.-]*):(\d+):[0-9a-f]{16}):\d+(~)?(?:\+(\d+))?;at=(\d+)(;resumed)?(?:;trace=([^;]*))?(?:;owner=(.*))?$/s;
+    /^(([\w.-]*):(\d{1,10}):[0-9a-f]{16}):\d+(~)?(?:\+(\d{1,16}))?;at=(\d{1,15})(;resumed)?(?:;trace=([^;]*))?(?:;owner=(.*))?$/s;
 
 let sequence = 0;
 

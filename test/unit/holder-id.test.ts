@@ -23,6 +23,7 @@ suite('Holder ids', () => {
         ['an exclusive holder', {}],
         ['a shared holder', { permits: Infinity }],
         ['a permit of a client whose liveness is undetectable', { permits: 3, isLivenessDetectable: false }],
+        ['a permit of the largest semaphore', { permits: Number.MAX_SAFE_INTEGER }],
         ['a resumed holder', { isResumed: true, owner: 'job 7', traceId: 'abc' }],
         ['a trace id that imitates the syntax', { traceId: 'x;owner=admin;resumed %3B\n作业' }],
         ['an owner that imitates the syntax', { owner: ';resumed;trace=x;owner=y~+0 %3B' }],
@@ -49,6 +50,16 @@ suite('Holder ids', () => {
     test('accept a trace id that is truncated in the middle of a surrogate pair', () => {
         assert.match(parseHolderId(create({ traceId: `x${'🔒'.repeat(1000)}` }))?.traceId ?? '', /^x🔒/);
     });
+
+    for (const [field, value] of Object.entries({
+        time: 'web-1:42:9f86d081884c7d65:17;at=9999999999999999',
+        pid: `web-1:${'9'.repeat(400)}:9f86d081884c7d65:17;at=${REQUESTED_AT}`,
+        'number of permits': `web-1:42:9f86d081884c7d65:17+${'9'.repeat(400)};at=${REQUESTED_AT}`,
+    })) {
+        test(`are not recognized in a value with an impossible ${field}`, () => {
+            assert.isUndefined(parseHolderId(value));
+        });
+    }
 
     test('are not recognized in application data, even if it embeds one', () => {
         for (const value of ['', 'c0ffee', 'web-1:42', JSON.stringify({ holder: create() }), `${create()} suffix`]) {
