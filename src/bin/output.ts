@@ -14,9 +14,12 @@ export function printJson(value: unknown): void {
     print(JSON.stringify(value, null, 2));
 }
 
-/** Prints one line to standard error, without the credentials of any URI in it. */
+/**
+ * Prints one line to standard error, without the credentials of any URI in it. A password may contain any character,
+ * so this removes as much as could belong to it.
+ */
 export function printMessage(message: string): void {
-    const redacted = message.replace(/\/\/(?!user:password@)\S*@/g, '//***@');
+    const redacted = message.replace(/(password=).*/is, '$1***').replace(/\/\/(?!user:password@host).*@/s, '//***@');
     writeStderr(`redis-lock: ${escapeControls(redacted)}\n`);
 }
 

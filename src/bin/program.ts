@@ -38,7 +38,7 @@ export function createProgram(): Command {
         .exitOverride()
         .configureOutput({
             writeErr: writeStderr,
-            outputError: (message) => printMessage(message.replace('error: ', '').trim().replaceAll('\n', ' ')),
+            outputError: (message) => printMessage(formatParserError(message)),
         });
     for (const declare of [declareRun, declareList, declareInspect, declareRelease, declareDoctor]) {
         addConnectionOptions(declare(program));
@@ -116,6 +116,12 @@ function addConnectionOptions(command: Command): void {
         .option('--lock <name>', 'select one of several locks in that file')
         .option('--uri <uri>', 'redis://host:port/db, or rediss:// for TLS (default: $REDIS_URI, or localhost)')
         .addHelpText('after', CONNECTION_HELP);
+}
+
+/** Omits the value of an unknown option, which may be a secret, as in `--pass=x` or `-ax`. */
+function formatParserError(message: string): string {
+    const line = message.replace('error: ', '').trim().replaceAll('\n', ' ');
+    return line.replace(/^(unknown option '(?:--[^=]*=|-[^-])).+'/s, "$1***'");
 }
 
 function parseInteger(value: string): number {

@@ -82,6 +82,16 @@ suite('redis-lock usage', () => {
             await assertFailsWithoutPassword('--config', uriWithPassword(1));
         });
 
+        for (const args of [
+            ['--url=redis://h?password=s3cret'],
+            ['--pass=s3cret'],
+            ['-as3cret'],
+            ['--config', 'redis://h?db=1&password=a@s3cret'],
+            ['--config', 'redis://user:an s3cret@h'],
+        ]) {
+            test(`in the arguments ${args.join(' ')}`, () => assertFailsWithoutPassword(...args));
+        }
+
         test('in a file with a YAML syntax error', async () => {
             await assertFailsWithoutPassword('--config', writeConfig('- password: s3cret\n broken: [\n'));
         });
