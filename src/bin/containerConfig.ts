@@ -53,9 +53,9 @@ function readComponents(path: string): Component[] {
             return descriptor ? [{ descriptor: Descriptor.fromString(descriptor), config }] : [];
         });
     } catch (error) {
-        // The later lines of a YAML error quote the file, which may contain a password.
-        const [summary] = (error as Error).message.split('\n');
-        throw new UsageError(summary, { cause: error });
+        // A YAML error quotes the file, which may contain a password. Even its first line does, for `*alias` or `!tag`.
+        const [summary = ''] = (error as Error).message.split('\n');
+        throw new UsageError(summary.replace(/YAMLException: .*?( \(\d+:\d+\))?$/, 'invalid YAML$1'), { cause: error });
     }
 }
 

@@ -92,6 +92,10 @@ suite('redis-lock usage', () => {
             test(`in the arguments ${args.join(' ')}`, () => assertFailsWithoutPassword(...args));
         }
 
+        test('that YAML mistakes for an alias', async () => {
+            await assertFailsWithoutPassword('--config', writeConfig('- password: *s3cret\n'));
+        });
+
         test('in a file with a YAML syntax error', async () => {
             await assertFailsWithoutPassword('--config', writeConfig('- password: s3cret\n broken: [\n'));
         });
