@@ -8,6 +8,7 @@ import { release } from './commands/release';
 import type { ReleaseOptions } from './commands/release';
 import { run } from './commands/run';
 import type { RunOptions } from './commands/run';
+import { UsageError } from './exitCodes';
 import { printMessage, writeStderr } from './output';
 import { resolveTarget, withLockClient, withStore } from './target';
 import type { TargetOptions } from './target';
@@ -36,6 +37,7 @@ export function createProgram(): Command {
         .version(readVersion())
         .enablePositionalOptions()
         .exitOverride()
+        .hook('preAction', (_, command) => rejectUriAsKey(command.args[0]))
         .configureOutput({
             writeErr: writeStderr,
             outputError: (message) => printMessage(formatParserError(message)),
@@ -116,6 +118,11 @@ function addConnectionOptions(command: Command): void {
         .option('--lock <name>', 'select one of several locks in that file')
         .option('--uri <uri>', 'redis://host:port/db, or rediss:// for TLS (default: $REDIS_URI, or localhost)')
         .addHelpText('after', CONNECTION_HELP);
+}
+
+/** The command would otherwise work on the default server, and print the URI's password as part of the key. */
+function rejectUriAsKey(key = ''): void {
+    if (/^rediss?:\/\//i.test(key)) throw new UsageError('Expected a key, not a URI. Use REDIS_URI or --uri.');
 }
 
 /** Omits the value of an unknown option, which may be a secret, as in `--pass=x` or `-ax`. */

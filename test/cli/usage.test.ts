@@ -6,7 +6,7 @@ import { createProgram } from '../../src/bin/program';
 import { read } from '../docs/pages';
 import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
-import { runCli, UNREACHABLE_URI, writeConfig } from './Cli';
+import { runCli, UNREACHABLE_URI, uriOf, writeConfig } from './Cli';
 
 suite('redis-lock usage', () => {
     test('--version prints the package version', async () => {
@@ -91,6 +91,11 @@ suite('redis-lock usage', () => {
         ]) {
             test(`in the arguments ${args.join(' ')}`, () => assertFailsWithoutPassword(...args));
         }
+
+        test('in a URI that was passed as the key', async () => {
+            const server = await RedisServer.start();
+            await assertFailsWithoutPassword(uriWithPassword(1), '--uri', uriOf(server));
+        });
 
         test('that YAML mistakes for an alias', async () => {
             await assertFailsWithoutPassword('--config', writeConfig('- password: *s3cret\n'));
