@@ -1,11 +1,13 @@
-/** Leader election in a component: every replica opens a Scheduler, and only the leader's timer runs. */
+/** Leader election in a component: every replica opens a Scheduler, and only the leader runs jobs. */
 import { EventEmitter, once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Context, Descriptor, References } from 'pip-services4-components-node';
 import type { IContext, IOpenable, IReferenceable, IReferences } from 'pip-services4-components-node';
 import type { Election, RedisLock } from 'pip-services4-redis-lock-node';
 import { openLock } from './openLock';
 
-const TICK_INTERVAL_MS = 100;
+const JOB_INTERVAL_MS = 100;
+const JOB_DURATION_MS = 200;
 
 class Scheduler extends EventEmitter implements IReferenceable, IOpenable {
     #lock: RedisLock | undefined;
@@ -25,20 +27,30 @@ class Scheduler extends EventEmitter implements IReferenceable, IOpenable {
 
     async open(context: IContext): Promise<void> {
         // campaign returns immediately, so a follower does not hold up the start of its container.
-        this.#election = this.#lock?.campaign(context, 'scheduler', () => {
+        this.#election = this.#lock?.campaign(context, 'scheduler', async ({ signal }) => {
             console.log(`${this.name} is the leader`);
-            const timer = setInterval(() => this.emit('tick'), TICK_INTERVAL_MS);
-            // The cleanup runs when the term ends, whether the leader resigns or loses the lock.
-            return () => {
-                clearInterval(timer);
+            try {
+                // The signal aborts when the term ends, whether the leader resigns or loses the lock.
+                while (!signal.aborted) {
+                    await this.#runJob();
+                    await sleep(JOB_INTERVAL_MS, undefined, { signal });
+                }
+            } finally {
                 console.log(`${this.name} stepped down`);
-            };
+            }
         });
     }
 
+    /** Resolves once the running job has finished and the lock is released. */
     async close(_context: IContext): Promise<void> {
         await this.#election?.resign();
         this.#election = undefined;
+    }
+
+    async #runJob(): Promise<void> {
+        this.emit('job');
+        await sleep(JOB_DURATION_MS);
+        console.log(`${this.name} finished its job`);
     }
 }
 
@@ -51,12 +63,11 @@ async function main(): Promise<void> {
     second.setReferences(references);
 
     await first.open(context);
-    await once(first, 'tick');
+    await once(first, 'job');
     await second.open(context);
 
-    // When the leader shuts down, the follower takes over without waiting for the TTL.
-    await first.close(context);
-    await once(second, 'tick');
+    // The leader shuts down in the middle of a job. The follower takes over after it, without waiting for the TTL.
+    await Promise.all([first.close(context), once(second, 'job')]);
 
     await second.close(context);
     await lock.close(context);

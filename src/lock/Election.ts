@@ -1,11 +1,12 @@
 import type { Lease } from '../lease/Lease';
 
-/** Stops what an {@link ElectedCallback} started. The lock stays held until it has finished. */
+/** Stops what an {@link ElectedCallback} started. The lock stays held until it, or its promise, has finished. */
 export type Cleanup = () => unknown;
 
 /**
  * Runs each time the candidate becomes the leader. The term continues after it returns, so it can either start
- * something and return a {@link Cleanup}, or run until `lease.signal` aborts.
+ * something and return a {@link Cleanup}, or run until `lease.signal` aborts. Work that neither of them awaits can
+ * outlast the term, and overlap with the next leader.
  */
 export type ElectedCallback = (lease: Lease) => void | Cleanup | Promise<void | Cleanup>;
 
@@ -15,9 +16,11 @@ export type ElectedCallback = (lease: Lease) => void | Cleanup | Promise<void | 
  * @example
  * ```ts
  * async open(context) {
- *     this.election = this.lock.campaign(context, 'scheduler', () => {
- *         const timer = setInterval(() => this.runDueJobs(), 1000);
- *         return () => clearInterval(timer);
+ *     this.election = this.lock.campaign(context, 'scheduler', async ({ signal }) => {
+ *         while (!signal.aborted) {
+ *             await this.runDueJobs(signal);
+ *             await sleep(1000, undefined, { signal }); // setTimeout of node:timers/promises
+ *         }
  *     });
  * }
  *

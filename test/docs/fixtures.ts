@@ -37,7 +37,7 @@ export const importer = { run: work };
 export const mailer = { sendReminder: workOn };
 export const orders = { load: workOn, ship: workOn, cancel: workOn };
 export const reports = { export: work, send: work };
-export const scheduler = { runDueJobs: (signal: AbortSignal) => signal.throwIfAborted() };
+export const scheduler = { runDueJobs: (signal: AbortSignal) => work({ signal }) };
 export const worker = { close: work };
 
 export const payments = {

@@ -18,11 +18,13 @@ suite('Short examples', () => {
         return stdout.trimEnd().split('\n');
     }
 
-    test('leader-election hands leadership to the follower when the leader closes', async () => {
+    test('leader-election hands leadership to the follower once the closing leader has finished its job', async () => {
         assert.deepEqual(await outputOf('leader-election'), [
             'replica-1 is the leader',
+            'replica-1 finished its job',
             'replica-1 stepped down',
             'replica-2 is the leader',
+            'replica-2 finished its job',
             'replica-2 stepped down',
         ]);
     });
