@@ -25,6 +25,10 @@ suite('Doctor checks', () => {
         assert.match(judge('eviction', {}, { maxmemory: '0', maxmemory_policy: 'allkeys-lru' }), /^warning/);
     });
 
+    test('the clock check says that it cannot see replicas', () => {
+        assert.match(judge('clock', {}, withReplicas(1)), /^ok: .*cannot see the clocks of replicas/);
+    });
+
     suite('restart', () => {
         test('recommends a grace period of at least the TTL', () => {
             assert.match(judge('restart', { 'options.ttl': 5000 }, {}), /^warning: .*options.grace_period .*5000/);

@@ -4,6 +4,8 @@ import { checkFailover, checkRestart } from './guarantees';
 import type { Observations } from './observe';
 
 const MAX_CLOCK_SKEW_MS = 1000;
+/** The skew is derived from one fencing token. */
+const UNSEEN_CLOCKS = 'This check cannot see the clocks of replicas or other nodes.';
 
 /** The checks by name, in the order of the report. One that has nothing to judge returns no verdict. */
 const CHECKS: Record<string, (observations: Observations) => Verdict[]> = {
@@ -52,10 +54,10 @@ function checkNotifications({ connections, settings }: Observations): Verdict[] 
 function checkClock({ locking }: Observations): Verdict[] {
     if (locking.status === 'failed') return [];
     const skew = Math.abs(locking.clockSkew);
-    if (skew <= MAX_CLOCK_SKEW_MS) return [ok("The server's clock agrees with this host's.")];
+    if (skew <= MAX_CLOCK_SKEW_MS) return [ok(`The server's clock agrees with this host's. ${UNSEEN_CLOCKS}`)];
     return [
         warning(
-            `The server's clock is ${skew} ms ${locking.clockSkew > 0 ? 'ahead of' : 'behind'} this host's.`,
+            `The server's clock is ${skew} ms ${locking.clockSkew > 0 ? 'ahead of' : 'behind'} this host's. ${UNSEEN_CLOCKS}`,
             'Synchronize both with NTP. Fencing tokens can regress after a failover between unsynchronized servers.',
         ),
     ];
