@@ -8,5 +8,6 @@
     ttl: 30000
     # A restarted server grants no locks for this long. It is also the longest TTL that a call may request
     grace_period: 30000
-    # The number of replicas that each primary has. Locking stops while one of them is down
+    # The number of replicas that each primary has. Locking stops while one of them is down,
+    # except on a newly promoted primary
     replicas: 1

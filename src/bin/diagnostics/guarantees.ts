@@ -70,7 +70,8 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected > required) {
         return warning(
             `${state} but options.replicas is ${required}, so a lock can have two holders after a failover.`,
-            `Set options.replicas to ${connected} on all clients. Locking then stops while a replica is down.`,
+            `Set options.replicas to ${connected} on all clients. Locking then stops while a replica is down, ` +
+                'except on a newly promoted primary, which may grant locks without replicas.',
         );
     }
     if (connected < required) {
