@@ -7,7 +7,7 @@ const withLock = Reflect.get(RedisLock.prototype, 'withLock');
 Object.assign(RedisLock.prototype, {
     withLock(this: RedisLock, context: LockContext, key: string, options: object, callback: (lease: Lease) => unknown) {
         return withLock.call(this, context, key, options, async (lease) => {
-            await this.forceRelease(context, key, lease.holder);
+            await this.forceRelease(context, key, { holderId: lease.holderId });
             await lease.renew().catch(() => undefined);
             return callback(lease);
         });
