@@ -9,7 +9,7 @@ import {
     resolveEndpoints,
     validateConnectionConfig,
 } from '../config/connectionConfig';
-import { createDriver, createDriverLike, topologyOf, validateClient } from './ioredis/createDriver';
+import { createDriver, createDriverLike, keyPrefixOf, topologyOf, validateClient } from './ioredis/createDriver';
 import type { IoredisClient, Refresh } from './ioredis/createDriver';
 import type { Driver } from './ioredis/Driver';
 import { RedisConnection } from './RedisConnection';
@@ -44,7 +44,7 @@ export class ConnectionFactory {
         this.#client = client;
     }
 
-    /** From {@link resolve} on, they include what an application's client determines, such as the topology. */
+    /** From {@link resolve} on, they include what an application's client determines: the topology and key prefix. */
     get settings(): Settings {
         return this.#settings;
     }
@@ -88,7 +88,14 @@ export class ConnectionFactory {
         if (ignored[0] !== undefined) {
             throw badOption(ignored[0], 'cannot be combined with an ioredis client, which has its own settings.');
         }
-        this.#settings = { ...this.#settings, topology: topologyOf(original) };
+        // Without the client's prefix, the lock would not exclude the application's other locks on that client.
+        const clientPrefix = keyPrefixOf(original);
+        const key_prefix = readSettings(this.#config).key_prefix || clientPrefix;
+        if (!key_prefix.startsWith(clientPrefix)) {
+            const text = `contradicts the keyPrefix "${clientPrefix}" of the ioredis client. Remove it, or begin it with that.`;
+            throw badOption('options.key_prefix', text);
+        }
+        this.#settings = { ...this.#settings, key_prefix, topology: topologyOf(original) };
         return createDriverLike(original, this.#settings);
     }
 

@@ -130,6 +130,17 @@ suite('Cluster', () => {
         assert.match((await assertRejects(opening, 'SERVER_REFUSED')).message, /see options\.topology/);
     });
 
+    for (const options of [{ keyPrefix: 'prod:' }, { redisOptions: { keyPrefix: 'prod:' } }]) {
+        test(`takes the key prefix from a client with ${JSON.stringify(options)}`, async () => {
+            const lock = await openLock(
+                {},
+                new Cluster(cluster.servers.slice(0, 1), { ...options, lazyConnect: true }),
+            );
+            const { holderId } = await lock.acquire(null, 'key');
+            assert.strictEqual(await (await cluster.primaryOf('prod:key')).client.get('prod:key'), holderId);
+        });
+    }
+
     test('open explains a database other than 0', async () => {
         const opening = open({ 'options.db_num': 1 });
         assert.match((await assertRejects(opening, 'SERVER_REFUSED')).message, /see options\.db_num/);

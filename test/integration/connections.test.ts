@@ -149,6 +149,14 @@ suite('Connections', () => {
             await assertRejects(openWithReferences({}, CLIENT, nodeRedisClient), 'BAD_ARGUMENT');
         });
 
+        test("options.key_prefix may extend the client's keyPrefix, but not contradict it", async () => {
+            const client = new Redis(redis.port, { keyPrefix: 'prod:', lazyConnect: true });
+            await (await openLock({ 'options.key_prefix': 'prod:mutex:' }, client)).acquire(null, 'key');
+            assert.deepEqual(await redis.client.keys('*'), ['prod:mutex:key']);
+            const error = await assertRejects(openLock({ 'options.key_prefix': 'staging:' }, client), 'BAD_OPTION');
+            assert.match(error.message, /^options\.key_prefix .*"prod:"/);
+        });
+
         test('configured connections win over a referenced client', async () => {
             const client = new Redis(redis.port, { db: 3, lazyConnect: true });
             const lock = await openWithReferences(redis.settings, CLIENT, client);
@@ -164,7 +172,7 @@ suite('Connections', () => {
                 ['constructor argument', (client: Redis | Redis5) => openLock({}, client)],
                 ['reference', (client: Redis | Redis5) => openWithReferences({}, CLIENT, client)],
             ] as const) {
-                test(`takes only the address and database from an ${version} ${source}`, async () => {
+                test(`takes only the address, database and key prefix from an ${version} ${source}`, async () => {
                     const unsuitable = { keyPrefix: 'own:', stringNumbers: true, enableOfflineQueue: false };
                     const client = createClient({ port: redis.port, db: 3, lazyConnect: true, ...unsuitable });
                     const lock = await open(client);
@@ -172,7 +180,7 @@ suite('Connections', () => {
                     const lease = await lock.acquire(null, 'key');
                     const nextLease = lock.acquire(null, 'key');
                     await redis.client.select(3);
-                    assert.strictEqual(await redis.client.get('key'), lease.holderId);
+                    assert.strictEqual(await redis.client.get('own:key'), lease.holderId);
                     await lease.release();
                     assert.isTrue(await (await nextLease).release());
                 });

@@ -109,6 +109,11 @@ export function validateClient(client: Partial<IoredisClient> | null): void {
     throw badArgument('client', 'must be an ioredis client: new Redis(…) or new Cluster(…).');
 }
 
+export function keyPrefixOf(client: IoredisClient): string {
+    const { keyPrefix, redisOptions } = client.options as ClusterOptions;
+    return keyPrefix || redisOptions?.keyPrefix || '';
+}
+
 export function topologyOf(client: IoredisClient): Settings['topology'] {
     if ('nodes' in client) return 'cluster';
     return (client.options as RedisOptions).sentinels ? 'sentinel' : 'standalone';
@@ -135,7 +140,7 @@ function nodeOverrides(settings: Settings) {
         commandTimeout: undefined,
         socketTimeout: undefined,
         enableAutoPipelining: false,
-        // An application's client must not change the keys or the replies.
+        // An application's client must not change the replies. Its prefix becomes `options.key_prefix`.
         keyPrefix: '',
         stringNumbers: false,
     } satisfies RedisOptions;
