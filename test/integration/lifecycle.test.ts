@@ -7,7 +7,7 @@ import { Descriptor, References } from 'pip-services4-components-node';
 import type { Lease, RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
-import { Gate } from '../support/eventLoop';
+import { blockEventLoop, Gate } from '../support/eventLoop';
 import { createLock, openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { waitForWaiters } from '../support/lockState';
@@ -120,6 +120,13 @@ suite('Lifecycle', () => {
             redis.pause();
             const opening = open({ 'options.connect_timeout': 300 });
             assert.match((await assertRejects(opening, 'CONNECTION_FAILED')).message, /300 ms/);
+        });
+
+        test('does not blame Redis for a blocked event loop', async () => {
+            const opening = open({ 'options.connect_timeout': 2000 });
+            await nextIteration();
+            blockEventLoop(2200);
+            assert.isTrue((await opening).isOpen());
         });
 
         test('waits for a server that starts within connect_timeout', async () => {
