@@ -3,6 +3,7 @@ import { ConfigParams } from 'pip-services4-components-node';
 import type { IContext, IReferences } from 'pip-services4-components-node';
 import { ConnectionResolver, CredentialResolver } from 'pip-services4-config-node';
 import { badOption, lookupError, noConnectionError, noCredentialError } from '../errors';
+import { waitAtMost } from '../time';
 import { readEndpoint } from './Endpoint';
 import type { Endpoint } from './Endpoint';
 import { namesInSection, readText } from './settings';
@@ -49,7 +50,7 @@ export async function resolveEndpoints(
 ): Promise<[Endpoint, ...Endpoint[]]> {
     const resolver = new ConnectionResolver(withConnectionSection(config), references);
     const configured = resolver.getAll();
-    const resolved = await lookUp('discovery service', () => resolver.resolveAll(context));
+    const resolved = await lookUp('discovery service', settings, () => resolver.resolveAll(context));
     if (resolved.length < configured.length) {
         throw noConnectionError(configured.flatMap((connection) => connection.getDiscoveryKey() ?? []));
     }
@@ -63,6 +64,7 @@ export async function resolveEndpoints(
 /** @throws ConfigException `NO_CREDENTIAL`, or the error of a credential store */
 export async function resolveCredentials(
     config: ConfigParams,
+    settings: Settings,
     references: IReferences | undefined,
     context: IContext,
 ): Promise<Credentials> {
@@ -71,7 +73,7 @@ export async function resolveCredentials(
         sections.addSection('credential', config.getSection(section));
         sections.addSection('credentials', config.getSection(`${section}s`));
         const resolver = new CredentialResolver(withoutBlankValues(sections), references);
-        const credential = await lookUp('credential store', () => resolver.lookup(context));
+        const credential = await lookUp('credential store', settings, () => resolver.lookup(context));
         if (credential === null && resolver.getAll().length > 0) throw noCredentialError(section);
         return [credential?.getUsername(), credential?.getPassword()];
     };
@@ -82,12 +84,18 @@ export async function resolveCredentials(
     return Object.fromEntries(entries.filter(([, value]) => value));
 }
 
-async function lookUp<T>(service: Parameters<typeof lookupError>[0], request: () => Promise<T>): Promise<T> {
+async function lookUp<T>(
+    service: Parameters<typeof lookupError>[0],
+    { connect_timeout }: Settings,
+    request: () => Promise<T>,
+): Promise<T> {
     try {
-        return await request();
+        const result = await waitAtMost(Promise.all([request()]), connect_timeout);
+        if (result !== undefined) return result[0];
     } catch (error) {
         throw lookupError(service, error);
     }
+    throw lookupError(service, `no reply within the ${connect_timeout} ms of options.connect_timeout`);
 }
 
 function validateName(config: ConfigParams, name: string): void {

@@ -102,13 +102,13 @@ export class ConnectionFactory {
     async #createDrivers(context: IContext): Promise<Driver[]> {
         const [config, settings, references] = [this.#config, this.#settings, this.#references];
         const endpoints = await resolveEndpoints(config, settings, references, context);
-        const credentials = await resolveCredentials(config, references, context);
+        const credentials = await resolveCredentials(config, settings, references, context);
 
         // Only a standalone server may move. Redlock needs a fixed set of nodes; Sentinels and Clusters track their own.
         const canMove = settings.topology === 'standalone';
         const refresh: Refresh = async () => ({
             endpoint: canMove ? (await resolveEndpoints(config, settings, references, context))[0] : undefined,
-            credentials: await resolveCredentials(config, references, context),
+            credentials: await resolveCredentials(config, settings, references, context),
         });
         if (settings.topology !== 'redlock') return [createDriver(endpoints, credentials, settings, refresh)];
         return endpoints.map((endpoint) => createDriver([endpoint], credentials, settings, refresh));

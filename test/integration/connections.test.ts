@@ -100,25 +100,33 @@ suite('Connections', () => {
             ['discovery service', DISCOVERY, 'resolveAll'],
             ['credential store', CREDENTIAL_STORE, 'lookup'],
         ] as const) {
-            function createWithFailure(error: Error): RedisLock {
-                const lock = createLock(settings);
+            function createWithLookup(lookUp: () => Promise<never>, options: Settings = {}): RedisLock {
+                const lock = createLock({ ...settings, ...options });
                 const others = descriptor === DISCOVERY ? references.slice(2) : references.slice(0, 2);
-                lock.setReferences(
-                    References.fromTuples(...others, descriptor, { [method]: () => Promise.reject(error) }),
-                );
+                lock.setReferences(References.fromTuples(...others, descriptor, { [method]: lookUp }));
                 return lock;
             }
 
             test(`a bug in the ${service} reaches the caller as it is, and ends an election`, async () => {
                 const bug = new TypeError('undefined is not a function');
-                const lock = createWithFailure(bug);
+                const lock = createWithLookup(() => Promise.reject(bug));
                 captureProcessWarnings();
                 assert.strictEqual<unknown>(await assertRejects(lock.acquire(null, 'key', { timeout: Infinity })), bug);
                 assert.strictEqual<unknown>(await assertRejects(lock.campaign(null, 'key', () => undefined).done), bug);
             });
 
+            test(`calls fail after connect_timeout if the ${service} never replies`, async () => {
+                const lock = createWithLookup(() => new Promise(() => undefined), { 'options.connect_timeout': 100 });
+                for (const call of [() => lock.open(null), () => lock.tryAcquireLock(null, 'key', 1000)]) {
+                    const { message } = await assertRejects(call(), 'CONNECTION_FAILED');
+                    assert.match(message, new RegExp(`${service} .*options.connect_timeout`));
+                }
+            });
+
             test(`a network failure of the ${service} is an outage that names it`, async () => {
-                const lock = createWithFailure(new TypeError('fetch failed', { cause: new Error('ECONNREFUSED') }));
+                const lock = createWithLookup(() =>
+                    Promise.reject(new TypeError('fetch failed', { cause: 'ECONNREFUSED' })),
+                );
                 assert.include((await assertRejects(lock.open(null), 'CONNECTION_FAILED')).message, service);
             });
         }
