@@ -105,6 +105,11 @@ export function isUnexplainedDisconnect({ message }: Error): boolean {
     return message.includes(UNEXPLAINED_CLOSE) || /ECONNRESET|EPIPE/.test(message);
 }
 
+/** Tests whether an ACL denies a key, as opposed to a command. */
+export function isKeyForbidden(error: unknown): boolean {
+    return /NOPERM.*\bkeys?\b/.test(messageOf(error));
+}
+
 /** Tests whether a write has reached a replica. */
 export function isReadOnlyReply(error: unknown): boolean {
     return messageOf(error).includes('READONLY');

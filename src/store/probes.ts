@@ -1,4 +1,5 @@
 /* The checks with which `open` verifies that a server can run the lock as configured. They write no data. */
+import { isKeyForbidden } from '../connect/failures';
 import type { RedisConnection } from '../connect/RedisConnection';
 import type { Settings } from '../config/settings';
 import { badOption, isRetryable } from '../errors';
@@ -10,11 +11,14 @@ const PROBE_KEYS = ['redis-lock:{wu}', 'redis-lock:{ru}'] as const;
 const PROBE_HOLDER = 'redis-lock-probe';
 
 /** Releases an unused lock. This changes nothing, but exposes a replica, a wrong topology and missing permissions. */
-export async function probeScripts(connection: RedisConnection, { topology }: Settings): Promise<void> {
+export async function probeScripts(connection: RedisConnection, { topology, key_prefix }: Settings): Promise<void> {
     const keys = topology === 'cluster' ? PROBE_KEYS.slice(0, 1) : PROBE_KEYS;
     try {
-        await Promise.all(keys.map((key) => connection.run(RELEASE, scriptKeysFor(key), [PROBE_HOLDER, 0])));
+        await Promise.all(
+            keys.map((key) => connection.run(RELEASE, scriptKeysFor(key_prefix + key), [PROBE_HOLDER, 0])),
+        );
     } catch (error) {
+        // An ACL may restrict the user to the application's own keys, which is no reason not to open.
         if (!isKeyForbidden(error)) throw error;
     }
 }
@@ -29,7 +33,7 @@ export async function probeOptions(connection: RedisConnection, settings: Settin
         });
     }
     if (settings.grace_period > 0) {
-        await probeUptime(connection).catch((error: unknown) => {
+        await probeUptime(connection, settings).catch((error: unknown) => {
             throw isRetryable(error) ? error : missingCommandError('options.grace_period', 'INFO', error);
         });
     }
@@ -47,9 +51,9 @@ function probeWait(connection: RedisConnection, settings: Settings): Promise<voi
 }
 
 /** Prefers INFO inside a script, as the grace period uses it, because a proxy may reject the plain command. */
-async function probeUptime(connection: RedisConnection): Promise<void> {
+async function probeUptime(connection: RedisConnection, { key_prefix }: Settings): Promise<void> {
     try {
-        await connection.run(TRANSFER, scriptKeysFor(PROBE_KEYS[0]), [PROBE_HOLDER, PROBE_HOLDER, 1, 1]);
+        await connection.run(TRANSFER, scriptKeysFor(key_prefix + PROBE_KEYS[0]), [PROBE_HOLDER, PROBE_HOLDER, 1, 1]);
     } catch (error) {
         if (!isKeyForbidden(error)) throw error;
         await callAnyPrimary(connection, 'info', 'server');
@@ -67,9 +71,4 @@ async function callAnyPrimary(
     } catch (error) {
         throw (error as AggregateError).errors[0];
     }
-}
-
-/** An ACL may restrict the user to the application's own keys, which is no reason not to open. */
-function isKeyForbidden(error: unknown): boolean {
-    return /NOPERM.*\bkeys?\b/.test(String(error));
 }

@@ -226,6 +226,17 @@ suite('Connections', () => {
             assert.match(error.message, /evalsha.*ACL permissions/);
         });
 
+        test('open probes with the key prefix, so that it is denied nothing and recognizes a replica', async () => {
+            await openAsUser();
+            await redis.client.call('ACL', 'LOG', 'RESET');
+            const user = { ...redis.settings, 'credential.username': 'app', 'credential.password': 'first' };
+            await openLock({ ...user, 'options.key_prefix': 'app:', 'options.grace_period': 30_000 });
+            assert.isEmpty(await redis.client.call('ACL', 'LOG'));
+            await redis.client.replicaof(redis.host, 1);
+            const opening = openLock({ ...user, 'options.key_prefix': 'app:', 'options.connect_timeout': 1000 });
+            assert.match((await assertRejects(opening, 'CONNECTION_FAILED')).message, /READONLY/);
+        });
+
         test('only forbidden keys are rejected', async () => {
             const lock = await openAsUser();
             assert.isNotNull(await lock.tryAcquire(null, 'app:key'));
