@@ -110,6 +110,11 @@ export function isKeyForbidden(error: unknown): boolean {
     return /NOPERM.*\bkeys?\b/.test(messageOf(error));
 }
 
+/** Tests whether an error concerns only one key, which the user may not access or which is not a string. */
+export function isKeyUnreadable(error: unknown): boolean {
+    return isKeyForbidden(error) || messageOf(error).includes('WRONGTYPE');
+}
+
 /** Tests whether a write has reached a replica. */
 export function isReadOnlyReply(error: unknown): boolean {
     return messageOf(error).includes('READONLY');

@@ -1,4 +1,5 @@
 /* Operations on locks that any process may hold. */
+import { isKeyUnreadable } from '../connect/failures';
 import { badArgument } from '../errors';
 import { parseHolderId } from '../store/holderId';
 import { forcedRelease } from '../store/LockStore';
@@ -20,7 +21,11 @@ export async function listLocks(store: LockStore, pattern: string): Promise<Lock
     const locks: LockInfo[] = [];
     for (let start = 0; start < keys.length; start += INSPECT_BATCH_SIZE) {
         const batch = keys.slice(start, start + INSPECT_BATCH_SIZE);
-        locks.push(...(await Promise.all(batch.map((key) => inspectLock(store, key)))));
+        for (const result of await Promise.allSettled(batch.map((key) => inspectLock(store, key)))) {
+            if (result.status === 'fulfilled') locks.push(result.value);
+            // An ACL can allow reading a key, but not running a script on it.
+            else if (!isKeyUnreadable(result.reason)) throw result.reason;
+        }
     }
     return locks.filter(({ holders }) => holders.some((holder) => !holder.foreign));
 }

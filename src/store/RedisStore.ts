@@ -1,3 +1,4 @@
+import { isKeyUnreadable } from '../connect/failures';
 import type { Primary, RedisConnection } from '../connect/RedisConnection';
 import type { Settings } from '../config/settings';
 import { badArgument } from '../errors';
@@ -195,13 +196,20 @@ async function scanLockKeys(primary: Primary, pattern: string): Promise<string[]
     do {
         const page = await primary.call('scan', cursor, 'match', pattern, 'count', SCAN_BATCH_SIZE, 'type', 'string');
         const [nextCursor, keys] = page as [string, string[]];
-        const values = await Promise.all(keys.map((key) => primary.call('getrange', key, 0, MAX_HOLDER_ID_BYTES - 1)));
-        lockKeys.push(...keys.filter((_, index) => isOurLockValue(String(values[index]))));
+        const areLocks = await Promise.all(keys.map((key) => isOurLock(primary, key)));
+        lockKeys.push(...keys.filter((_, index) => areLocks[index]));
         cursor = nextCursor;
     } while (cursor !== '0');
     return lockKeys;
 }
 
-function isOurLockValue(value: string): boolean {
-    return value === SHARED_VALUE || parseHolderId(value) !== undefined;
+async function isOurLock(primary: Primary, key: string): Promise<boolean> {
+    try {
+        const value = String(await primary.call('getrange', key, 0, MAX_HOLDER_ID_BYTES - 1));
+        return value === SHARED_VALUE || parseHolderId(value) !== undefined;
+    } catch (error) {
+        // SCAN also returns the keys of other applications.
+        if (isKeyUnreadable(error)) return false;
+        throw error;
+    }
 }

@@ -237,6 +237,22 @@ suite('Connections', () => {
             assert.match((await assertRejects(opening, 'CONNECTION_FAILED')).message, /READONLY/);
         });
 
+        test('list skips the keys that it may not read', async () => {
+            const lock = await openAsUser();
+            await redis.client.set('other:key', 'data');
+            await lock.acquire(null, 'app:key');
+            assert.deepEqual(
+                (await lock.list(null)).map(({ key }) => key),
+                ['app:key'],
+            );
+        });
+
+        test('list names a forbidden command', async () => {
+            const lock = await openAsUser('-getrange');
+            await lock.acquire(null, 'app:key');
+            assert.include((await assertRejects(lock.list(null), 'SERVER_REFUSED')).message, 'getrange');
+        });
+
         test('only forbidden keys are rejected', async () => {
             const lock = await openAsUser();
             assert.isNotNull(await lock.tryAcquire(null, 'app:key'));
