@@ -1,10 +1,11 @@
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import { Context } from 'pip-services4-components-node';
 import type { LockContext, RedisLock } from '../../src';
 import { assertRejects } from '../support/assertRejects';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
+import { captureProcessWarnings } from '../support/telemetry';
 
 const TTL_MS = 20_000;
 const SHORT_TTL_MS = 200;
@@ -27,10 +28,12 @@ function requestContext(): LockContext {
 suite('releaseLock', () => {
     let redis: RedisServer;
     let lock: RedisLock;
+    let warnings: string[];
 
     setup(async () => {
         redis = await RedisServer.start();
         lock = await openLock(redis.settings);
+        warnings = captureProcessWarnings();
     });
 
     /** Calls releaseLock and reports whether the key is free afterwards. */
@@ -95,6 +98,23 @@ suite('releaseLock', () => {
         await lock.acquireLock('b', 'key', TTL_MS, TIMEOUT_MS);
         assert.isTrue(await releaseFrees('b'));
     });
+
+    for (const [description, contextOf, count] of [
+        ['no context', () => null, 1],
+        ['a constant string', () => 'service', 1],
+        ['a trace id per request', (request: number) => `request ${request}`, 0],
+    ] as const) {
+        test(`late releases with ${description} cause ${count} warnings about a shared context`, async () => {
+            const contexts = [0, 1, 2].map((request) => contextOf(request));
+            for (const context of contexts) await lock.acquireLock(context, 'key', SHORT_TTL_MS, TIMEOUT_MS);
+            for (const context of contexts) await lock.releaseLock(context, 'key');
+            await nextIteration();
+            assert.lengthOf(
+                warnings.filter((warning) => /own context, or use withLock/.test(warning)),
+                count,
+            );
+        });
+    }
 
     test('does not free a lease that acquire returned', async () => {
         await lock.acquire('a', 'key');
