@@ -85,11 +85,13 @@ export interface Release {
     readonly expiresAt: number;
     /** Undoes a transfer: the lock returns to this holder id, with its expiry unchanged, instead of becoming free. */
     readonly returnTo?: string;
+    /** The lock is another caller's. With Redlock, it counts as held if any node had it. */
+    readonly isForced?: true;
 }
 
 /** The release of another caller's lock. It is attempted once, because the holder may go on using its id. */
 export function forcedRelease(key: string, holderId: string): Release {
-    return { key, holderId, requestedAt: -Infinity, retainUntil: 0, expiresAt: 0 };
+    return { key, holderId, requestedAt: -Infinity, retainUntil: 0, expiresAt: 0, isForced: true };
 }
 
 export interface StoreListener extends ConnectionListener {

@@ -213,9 +213,19 @@ suite('Redlock', () => {
         assert.isTrue(await lease.release());
     });
 
-    test('inspect ignores a value that only a minority of the nodes has', async () => {
-        await nodes[0].client.set('key', 'another client');
+    test('inspect ignores a value that blocks nobody, on a minority without the first node', async () => {
+        await nodes[2].client.set('key', 'another client');
         assert.isFalse(await isLocked(await open(), 'key'));
+    });
+
+    test('inspect, list and forceRelease see a leftover key on the first node, which blocks the lock', async () => {
+        const lock = await open();
+        const { holderId } = await lock.withLock(null, 'other', { owner: 'job' }, (lease) => lease);
+        await nodes[0].client.set('key', holderId, 'PX', 600_000);
+        assert.isNull(await lock.tryAcquire(null, 'key'));
+        assert.nestedPropertyVal(await lock.list(null, 'key'), '0.holders.0.holderId', holderId);
+        assert.isTrue(await lock.forceRelease(null, 'key', { owner: 'job' }));
+        assert.isNotNull(await lock.tryAcquire(null, 'key'));
     });
 
     test('grants nothing while restarted nodes may have lost a live lock', async () => {
