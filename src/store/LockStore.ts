@@ -3,6 +3,9 @@ import type { ConnectionListener } from '../connect/OutageTracker';
 /** The ticket with which a waiter joins the end of the wait queue. */
 export const NEW_TICKET = 0;
 
+/** Sorts before every real ticket. It is valid only under the holder id to which Redlock has given it. */
+export const PRIORITY_TICKET = 1;
+
 /** How long a released lock is reserved for the next waiter. */
 export const RESERVATION_TTL_MS = 1000;
 
@@ -114,6 +117,8 @@ export interface Contended {
     readonly retryIn: number;
     /** The value of the lock key, which may be application data. Undefined if the lock is shared. */
     readonly holderId: string | undefined;
+    /** The waiter has Redlock votes that it must give back, and so needs a new holder id. */
+    readonly mustRollBack?: true;
 }
 
 export interface StoredLock {

@@ -8,6 +8,7 @@ import { LockProcess } from '../support/LockProcess';
 import { connectionSettings, openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { isLocked, waitForWaiters } from '../support/lockState';
+import { holdersKey } from '../support/redisKeys';
 import { RedisServer } from '../support/RedisServer';
 import { TcpProxy } from '../support/TcpProxy';
 import { WaiterGroup } from '../support/WaiterGroup';
@@ -212,6 +213,35 @@ suite('Redlock', () => {
         }
         assert.isTrue(await lease.release());
     });
+
+    for (const mode of ['exclusive', 'shared'] as const) {
+        test(`waiters give the first node back to the ${mode} holder of a majority, and keep their order`, async () => {
+            const [lock, rival] = [await open({ 'options.grace_period': 0, 'options.ttl': 600_000 }), await open()];
+            const lease = await lock.acquire(null, 'key', { mode, autoRenew: false });
+            const order: number[] = [];
+            const waiters: Promise<unknown>[] = [];
+            for (const index of [0, 1, 2]) {
+                waiters.push(rival.withLock(null, 'key', { timeout: 60_000 }, () => order.push(index)));
+                await waitForWaiters(lock, 'key', index + 1);
+            }
+            const firstNodeHolder = async (): Promise<string | undefined> =>
+                mode === 'shared'
+                    ? (await nodes[0].client.zrange(holdersKey('key'), '0', '0'))[0]
+                    : ((await nodes[0].client.get('key')) ?? undefined);
+            // As after a restart, the first node has forgotten the holder, and a waiter gets there first.
+            await nodes[0].client.del('key', holdersKey('key'));
+            await waitFor(() => nodes[0].client.exists('key'));
+            await waitFor(() => lease.renew().then(firstNodeHolder), lease.holderId);
+            await waitForWaiters(lock, 'key', 3);
+
+            nodes[1].pause();
+            await lease.renew();
+            nodes[1].resume();
+            await lease.release();
+            await Promise.all(waiters);
+            assert.deepEqual(order, [0, 1, 2]);
+        });
+    }
 
     test('inspect ignores a value that blocks nobody, on a minority without the first node', async () => {
         await nodes[2].client.set('key', 'another client');
