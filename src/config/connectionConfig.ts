@@ -90,8 +90,11 @@ async function lookUp<T>(
     request: () => Promise<T>,
 ): Promise<T> {
     try {
-        const result = await waitAtMost(Promise.all([request()]), connect_timeout);
-        if (result !== undefined) return result[0];
+        const result = await waitAtMost(
+            request().then((value) => ({ value })),
+            connect_timeout,
+        );
+        if (result !== undefined) return result.value;
     } catch (error) {
         throw lookupError(service, error);
     }
