@@ -13,6 +13,11 @@ export function currentInstant(): Instant {
     return { monotonic: monotonicNow(), wallClock: wallClockNow() };
 }
 
+/** Milliseconds since an instant, by whichever clock has advanced more. */
+export function timeSince({ monotonic, wallClock }: Instant): number {
+    return Math.max(monotonicNow() - monotonic, wallClockNow() - wallClock);
+}
+
 /**
  * The local validity of a lease. It starts out expired.
  *

@@ -27,6 +27,11 @@ export class GracePeriod {
         this.#settings = settings;
     }
 
+    /** Whether a connection is down, or has returned so recently that it may lead to a new server process. */
+    get mayHaveRestarted(): boolean {
+        return this.#outages > 0 || (this.#holdOffUntil > 0 && monotonicNow() < this.#holdOffUntil);
+    }
+
     onConnectionLost(): void {
         this.#outages += 1;
     }
@@ -39,8 +44,7 @@ export class GracePeriod {
     /** The arguments for a script that grants a lock now. */
     grantArguments(): GraceArguments {
         if (this.#settings.grace_period > 0) return [this.#settings.grace_period];
-        const mayHaveRestarted = this.#outages > 0 || (this.#holdOffUntil > 0 && monotonicNow() < this.#holdOffUntil);
-        return mayHaveRestarted ? [RESTART_HOLD_OFF_MS, 'best-effort'] : [];
+        return this.mayHaveRestarted ? [RESTART_HOLD_OFF_MS, 'best-effort'] : [];
     }
 
     /** The arguments for a renewal or release, which let holders reclaim their locks during the grace period. */

@@ -18,7 +18,7 @@ export const POLL_INTERVAL_MS = 2000;
  * The protocol: a client acquires a key for a TTL and may renew it. Contenders join a FIFO wait queue, which is
  * ordered by their tickets. A release reserves the key for the first waiter and notifies it, and the waiter claims the
  * reservation by calling `acquire` again. A notification only means "retry" and grants nothing, so it may be lost, late
- * or duplicated.
+ * or duplicated. If the first waiter has polled just before, the release skips that round trip with a {@link Handoff}.
  *
  * Every operation is atomic on each server. It is also idempotent, provided that a holder id is never used again after its release.
  * Durations are in milliseconds.
@@ -99,7 +99,16 @@ export function forcedRelease(key: string, holderId: string): Release {
 
 export interface StoreListener extends ConnectionListener {
     /** @param holderId the waiter that should retry. Undefined means all, because notifications may have been lost. */
-    onNotification(holderId?: string): void;
+    onNotification(holderId?: string, handoff?: Handoff): void;
+}
+
+/**
+ * A second, deferred reply to one poll: a release has since granted the lock to that waiter, for the TTL that the poll
+ * requested. For a waiter whose latest reply does not have this nonce, it is an ordinary notification.
+ */
+export interface Handoff {
+    readonly nonce: string;
+    readonly fencingToken: number;
 }
 
 export type AcquireReply = Granted | Contended;
@@ -117,6 +126,8 @@ export interface Contended {
     readonly retryIn: number;
     /** The value of the lock key, which may be application data. Undefined if the lock is shared. */
     readonly holderId: string | undefined;
+    /** Present if a {@link Handoff} may follow. */
+    readonly nonce?: string | undefined;
     /** The waiter has Redlock votes that it must give back, and so needs a new holder id. */
     readonly mustRollBack?: true;
 }

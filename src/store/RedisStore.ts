@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { isKeyUnreadable } from '../connect/failures';
 import type { Primary, RedisConnection } from '../connect/RedisConnection';
 import type { Settings } from '../config/settings';
@@ -7,7 +8,6 @@ import { hasStrayBraces, scriptKeysFor } from './auxiliaryKeys';
 import type { ScriptKeys } from './auxiliaryKeys';
 import { escapeGlob } from './glob';
 import { GracePeriod } from './GracePeriod';
-import type { GraceArguments } from './GracePeriod';
 import { MAX_HOLDER_ID_BYTES, parseHolderId, permitsOf } from './holderId';
 import { POLL_INTERVAL_MS } from './LockStore';
 import type { AcquireReply, Contended, LockStore, Release, StoredLock, StoreListener } from './LockStore';
@@ -22,6 +22,9 @@ const MAX_POLL_INTERVAL_MS = 10_000;
 
 /** A transfer never shortens a lock, so this TTL leaves its expiry unchanged. */
 const KEEP_EXPIRY_MS = 1;
+
+/** A fencing token, a nonce and a holder id. Any other message is a holder id alone. */
+const HANDOFF_MESSAGE = /^(\d+) (\S+) (.*)$/s;
 
 const SCAN_BATCH_SIZE = 1000;
 
@@ -78,9 +81,11 @@ export class RedisStore implements LockStore {
     }
 
     subscribe(clientId: string): Promise<void> {
-        return this.#connection.subscribe(CHANNEL_PREFIX + clientId, (holderId) =>
-            this.#listener?.onNotification(holderId),
-        );
+        return this.#connection.subscribe(CHANNEL_PREFIX + clientId, (message) => {
+            const [, token, nonce, holderId = message] = HANDOFF_MESSAGE.exec(message ?? '') ?? [];
+            const isHandoff = nonce !== undefined && this.#acceptsHandoff();
+            this.#listener?.onNotification(holderId, isHandoff ? { nonce, fencingToken: Number(token) } : undefined);
+        });
     }
 
     checkSubscription(): void {
@@ -88,19 +93,14 @@ export class RedisStore implements LockStore {
     }
 
     async acquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply> {
-        const keys = this.#keysFor(key);
-        const grace = this.#gracePeriod.grantArguments();
-        const args =
-            grace.length === 0 && ticket === undefined ? [holderId, ttl] : [holderId, ttl, ticket ?? '', ...grace];
-        const send = (): Promise<unknown> => this.#connection.runReplicated(ACQUIRE, keys, args, isSuccess);
+        // Any client can publish to the channel, so the nonce must be unguessable.
+        const nonce = ticket !== undefined && this.#acceptsHandoff() ? randomUUID() : undefined;
+        const send = (): Promise<unknown> => this.#sendAcquire(key, holderId, ttl, ticket, nonce);
         const reply = (await this.#releases.request(key, holderId, send, isSuccess)) as
             number | ContendedReply | GraceReply;
-        if (typeof reply !== 'number') {
-            if (reply[0] === 'contended') return this.#toContended(reply);
-            throw this.#gracePeriod.error(this.#connection.addressOf(keys[0]), reply[1]);
-        }
-        if (this.#wasResentWithoutHoldOff(grace)) return this.acquire(key, holderId, ttl, ticket);
-        return { status: 'granted', fencingToken: reply };
+        if (typeof reply === 'number') return { status: 'granted', fencingToken: reply };
+        if (reply[0] === 'grace') throw this.#gracePeriodError(key, reply);
+        return this.#toContended(reply, this.#acceptsHandoff() ? nonce : undefined);
     }
 
     async transfer(key: string, previousHolderId: string, holderId: string, ttl: number): Promise<number | undefined> {
@@ -137,6 +137,19 @@ export class RedisStore implements LockStore {
         return [...lockKeys].map((lockKey) => lockKey.slice(prefix.length));
     }
 
+    #sendAcquire(key: string, holderId: string, ttl: number, ticket?: number, nonce?: string): Promise<unknown> {
+        const grace = this.#gracePeriod.grantArguments();
+        // The uncontended path sends no more than it needs.
+        const keys = ticket === undefined ? this.#keysFor(key).slice(0, 3) : this.#keysFor(key);
+        const isPlain = grace.length === 0 && ticket === undefined;
+        const args = isPlain ? [holderId, ttl] : [holderId, ttl, ticket ?? '', nonce ?? '', ...grace];
+        return this.#connection.runReplicated(ACQUIRE, keys, args, isSuccess).then((reply) => {
+            // If the connection dropped while the request was in flight, a restarted server may have granted it.
+            const hasMissedHoldOff = grace.length === 0 && isSuccess(reply) && this.#gracePeriod.mayHaveRestarted;
+            return hasMissedHoldOff ? this.#sendAcquire(key, holderId, ttl, ticket, nonce) : reply;
+        });
+    }
+
     #sendRelease({ key, holderId, retainUntil, returnTo }: Release): Promise<unknown> {
         if (returnTo !== undefined) return this.#sendTransfer(key, holderId, returnTo, KEEP_EXPIRY_MS);
         const retainFor = timeUntil(retainUntil);
@@ -151,7 +164,7 @@ export class RedisStore implements LockStore {
         const args = [previousHolderId, holderId, ttl, ...this.#gracePeriod.grantArguments()];
         const reply = (await this.#connection.runReplicated(TRANSFER, keys, args, isSuccess)) as number | GraceReply;
         if (typeof reply === 'number') return reply;
-        throw this.#gracePeriod.error(this.#connection.addressOf(keys[0]), reply[1]);
+        throw this.#gracePeriodError(key, reply);
     }
 
     #keysFor(key: string): ScriptKeys {
@@ -165,7 +178,7 @@ export class RedisStore implements LockStore {
         return scriptKeysFor(lockKey);
     }
 
-    #toContended([, ticket, position, pttl, value]: ContendedReply): Contended {
+    #toContended([, ticket, position, pttl, value]: ContendedReply, nonce: string | undefined): Contended {
         const holderId = value === '' || value === SHARED_VALUE ? undefined : value;
         // A foreign holder does not notify the first waiter when it releases.
         const isBehindForeignHolder = position === 0 && holderId !== undefined && parseHolderId(holderId) === undefined;
@@ -176,12 +189,21 @@ export class RedisStore implements LockStore {
         const retryIn = Math.min(pollInterval, untilExpiry) + position * POLL_DELAY_PER_POSITION_MS;
         // With a fixed limit, all waiters far back in a long queue would poll at the same moment.
         const limit = Math.round((MAX_POLL_INTERVAL_MS * (1 + Math.random())) / 2);
-        return { status: 'contended', ticket, holderId, retryIn: Math.min(retryIn, limit) };
+        return { status: 'contended', ticket, holderId, nonce, retryIn: Math.min(retryIn, limit) };
     }
 
-    /** The connection dropped while the request was in flight, so a restarted server may have granted it. */
-    #wasResentWithoutHoldOff(sentArguments: GraceArguments): boolean {
-        return sentArguments.length === 0 && this.#gracePeriod.grantArguments().length > 0;
+    /**
+     * A handoff is acknowledged by no replica and comes from a single server. Around a reconnect, that may be one that
+     * has been replaced, so this is checked when a poll is sent, when it returns, and when the handoff arrives.
+     */
+    #acceptsHandoff(): boolean {
+        const { replicas, topology } = this.#settings;
+        if (replicas > 0 || topology === 'redlock') return false;
+        return this.#connection.isSubscribed && !this.#gracePeriod.mayHaveRestarted;
+    }
+
+    #gracePeriodError(key: string, [, remaining]: GraceReply): Error {
+        return this.#gracePeriod.error(this.#connection.addressOf(this.#keysFor(key)[0]), remaining);
     }
 }
 

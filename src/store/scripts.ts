@@ -8,6 +8,7 @@
  *                        A negative score marks a reservation, and is its negated expiry time in ms.
  *   KEYS[3]  holdersKey  The holders of a shared lock or semaphore: a sorted set scored by expiry time in ms. It
  *                        also lists an exclusive holder with an owner whose lock is released but retained.
+ *   KEYS[4]  standbyKey  `<nonce> <TTL> <holder id>` of the first waiter, for STANDBY_TTL_MS after its last poll.
  *
  * Rules for changing the scripts:
  *
@@ -16,6 +17,8 @@
  * - After HELPERS, write the lock key only through setLock, which keeps the cached value up to date.
  * - Pass large numbers to commands as numbers. Concatenating them to a string loses digits.
  * - A successful acquire, transfer or renewal must always write, or a following WAIT has nothing to wait for.
+ * - Publish a handoff only after the write that grants it, and never take it back. A message that PUBLISH delivers to
+ *   no subscriber can still arrive through a replica.
  * - Only the eviction of unresponsive clients may scan the whole queue.
  */
 import { defineScript } from '../connect/Script';
@@ -32,6 +35,9 @@ export const CHANNEL_PREFIX = 'redis-lock:';
 /** The shortest time between two sweeps of a wait queue. It is several times the longest poll interval. */
 export const SWEEP_INTERVAL_MS = 30_000;
 
+/** For how long a poll shows that the first waiter is alive, so that a release may grant it the lock directly. */
+export const STANDBY_TTL_MS = 250;
+
 const GRACE_PERIOD_HELPER = `
 -- The rest of the grace period after a restart, in ms. It is over if the result is not positive.
 local function graceRemaining(gracePeriod, isBestEffort)
@@ -47,7 +53,7 @@ end
 
 /** Each script includes these after its uncontended fast path, which therefore does not pay for defining them. */
 const HELPERS = `
-local lockKey, queueKey, holdersKey = KEYS[1], KEYS[2], KEYS[3]
+local lockKey, queueKey, holdersKey, standbyKey = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
 local SHARED_VALUE = '${SHARED_VALUE}'
 local RESERVATION_TTL_MS = ${RESERVATION_TTL_MS}
 -- Bounds the work of one script. Each claimed reservation makes another, so all eligible waiters are admitted.
@@ -138,11 +144,22 @@ local function firstWaiter()
     return redis.call('zrangebyscore', queueKey, 1, '+inf', 'limit', 0, 1)[1]
 end
 
--- Tells a waiter to retry. Returns false only if its client is known to be dead: the channel has no subscriber, and
--- the holder id does not say that this is inconclusive. A PUBLISH that an ACL denies proves nothing either.
-local function notify(waiter)
-    local receivers = redis.pcall('publish', '${CHANNEL_PREFIX}' .. clientIdOf(waiter), waiter)
-    return receivers ~= 0 or string.find(waiter, '^[^;~]*~') ~= nil
+local function isLivenessDetectable(waiter)
+    return not string.find(waiter, '^[^;~]*~')
+end
+
+-- Tells a waiter to retry, or sends it another message. Returns false only if its client is known to be dead: the
+-- channel has no subscriber, and that is conclusive for this waiter. A PUBLISH that an ACL denies proves nothing.
+local function notify(waiter, message)
+    local receivers = redis.pcall('publish', '${CHANNEL_PREFIX}' .. clientIdOf(waiter), message or waiter)
+    return receivers ~= 0 or not isLivenessDetectable(waiter)
+end
+
+-- Follows an exclusive grant to a waiter. The next one polls, and so stands by, during the critical section.
+local function advanceStandby()
+    redis.call('del', standbyKey)
+    local waiter = firstWaiter()
+    if waiter and not sharedLimitOf(waiter) then notify(waiter) end
 end
 
 -- A client that let a reservation expire is dead or paused, so all its waiters leave the queue, in a single pass.
@@ -197,14 +214,15 @@ export type ContendedReply = [status: 'contended', ticket: number, position: num
  * - ARGV[1]: holder id
  * - ARGV[2]: TTL in ms
  * - ARGV[3]: ticket. If it is empty or missing, the caller is not queued
- * - ARGV[4]: (optional) grace period in ms
- * - ARGV[5]: (optional) if present, the grace period is skipped where INFO is not permitted
+ * - ARGV[4]: nonce. Unless it is empty or missing, the caller accepts a handoff that quotes it, and passes standbyKey
+ * - ARGV[5]: (optional) grace period in ms
+ * - ARGV[6]: (optional) if present, the grace period is skipped where INFO is not permitted
  *
  * Reply: the fencing token, which is the server time in µs; a {@link ContendedReply}; or a {@link GraceReply}.
  */
 export const ACQUIRE = defineScript(`
 ${GRACE_PERIOD_HELPER}
-local grace = graceRemaining(ARGV[4], ARGV[5])
+local grace = graceRemaining(ARGV[5], ARGV[6])
 if grace > 0 then return { 'grace', grace } end
 
 -- Fast path: an exclusive lock on a free key without waiters.
@@ -216,6 +234,7 @@ end
 ${HELPERS}
 local holderId, ttl, ticket = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3] or '')
 local willWait = ticket ~= nil
+local nonce = ARGV[4] ~= '' and ARGV[4]
 
 local SWEEP_INTERVAL_MS = ${SWEEP_INTERVAL_MS}
 local SWEEP_LIMIT = 1000
@@ -244,7 +263,10 @@ local function contended()
     local firstExpiry = (sharedLimitOf(holderId) or 0) > 0 and redis.call('zrange', holdersKey, 0, 0, 'withscores')[2]
     local expiresIn = firstExpiry and math.max(firstExpiry - nowMs, 0) or redis.call('pttl', lockKey)
     local position = ticket and redis.call('zrank', queueKey, holderId) or 0
-    return { 'contended', ticket or 0, position, expiresIn, truncatedLockValue() }
+    if nonce and position == 0 and isHeldExclusively() and not sharedLimitOf(holderId) then
+        redis.call('set', standbyKey, nonce .. ' ' .. ARGV[2] .. ' ' .. holderId, 'px', ${STANDBY_TTL_MS})
+    end
+    return { 'contended', ticket or nowMicros, position, expiresIn, truncatedLockValue() }
 end
 
 local remaining = remainingTtl(holderId)
@@ -268,7 +290,11 @@ end
 -- Claiming a reservation sets the TTL. Any other request repeats an earlier one, and must not shorten the lease.
 if not hasReservation(holderId) then ttl = math.max(ttl, remaining) end
 grant(holderId, ttl)
-if sharedLimitOf(holderId) then reserveForNextWaiters(1) end
+if sharedLimitOf(holderId) then
+    reserveForNextWaiters(1)
+elseif nonce then
+    advanceStandby()
+end
 return nowMicros
 `);
 
@@ -278,7 +304,7 @@ return nowMicros
  * - ARGV[1]: previous holder id
  * - ARGV[2]: new holder id
  * - ARGV[3]: minimum TTL in ms
- * - ARGV[4], ARGV[5]: (optional) grace period, as for {@link ACQUIRE}
+ * - ARGV[4], ARGV[5]: (optional) grace period, as ARGV[5] and ARGV[6] of {@link ACQUIRE}
  *
  * Reply: the new fencing token; 0 if the previous holder does not hold the lock; or a {@link GraceReply}.
  */
@@ -352,6 +378,20 @@ ${GRACE_PERIOD_HELPER}
 ${HELPERS}
 local holderId, retainFor = ARGV[1], tonumber(ARGV[2] or 0)
 
+-- Hands an exclusive lock to the first waiter, if it stands by.
+local standby = lockValue == holderId and retainFor == 0 and redis.call('get', standbyKey)
+if standby and graceRemaining(ARGV[3]) <= 0 then
+    local nonce, ttl, waiter = string.match(standby, '^(%S+) (%d+) (.*)$')
+    local isFirst = waiter == redis.call('zrange', queueKey, 0, 0)[1]
+    -- Clients ignore the empty message, which only finds out whether the waiter is dead.
+    if isFirst and (not isLivenessDetectable(waiter) or notify(waiter, '')) then
+        grant(waiter, tonumber(ttl))
+        notify(waiter, string.format('%.0f %s ', nowMicros, nonce) .. waiter)
+        advanceStandby()
+        return 1
+    end
+end
+
 -- The caller is one of:
 --   a waiter                       leaves the queue
 --   a shared holder                leaves the set of holders, or stays in it for retainFor
@@ -360,6 +400,7 @@ local holderId, retainFor = ARGV[1], tonumber(ARGV[2] or 0)
 --   none of these                  changes nothing: the release is late or repeated
 local wasFirstWaiter = firstWaiter() == holderId
 redis.call('zrem', queueKey, holderId)
+if wasFirstWaiter then redis.call('del', standbyKey) end
 local wasHeld = remainingTtl(holderId) > 0
 local wasShared = redis.call('zrem', holdersKey, holderId) == 1
 if wasHeld and wasShared and sharedLimitOf(holderId) then

@@ -3,7 +3,7 @@ import { assert } from 'chai';
 import type { RedisLock } from '../../src';
 import { assertRejects } from '../support/assertRejects';
 import { waitForWaiters } from '../support/lockState';
-import { holdersKey, queueKey } from '../support/redisKeys';
+import { holdersKey, queueKey, standbyKey } from '../support/redisKeys';
 import { RedisServer } from '../support/RedisServer';
 import { openObservedLock, TelemetryRecorder } from '../support/telemetry';
 
@@ -43,7 +43,8 @@ suite('Application data in the same database', () => {
     for (const key of ['mail', '{acme}:mail']) {
         test(`the auxiliary keys of ${key} have the reserved suffix`, () =>
             contend(key, async () => {
-                assert.sameMembers(await redis.client.keys('*'), [key, queueKey(key), holdersKey(key)]);
+                const lastingKeys = (await redis.client.keys('*')).filter((name) => name !== standbyKey(key));
+                assert.sameMembers(lastingKeys, [key, queueKey(key), holdersKey(key)]);
             }));
     }
 

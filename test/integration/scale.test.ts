@@ -176,13 +176,14 @@ suite('Cost at scale', () => {
             timers = new ManualTimers();
         });
 
-        test('a grant takes four scripts with 1,000 waiters', async () => {
+        test('a grant takes at most four scripts with 1,000 waiters', async () => {
             await resetCounts();
             const waiters = times(1000, () => lock.withLock(null, 'key', WAIT_INDEFINITELY, () => undefined));
             await queued(1000);
             await holder.release();
             await Promise.all(waiters);
-            assert.strictEqual(await redis.scriptCalls(), 4 * 1000 + 1);
+            // The claim is replaced by a poll that precedes the handoff, if there is time for one.
+            assert.isAtMost(await redis.scriptCalls(), 4 * 1000 + 1);
         });
 
         test('a timeout takes four scripts, which read the lock five times, with 1,000 waiters', async () => {

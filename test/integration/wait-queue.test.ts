@@ -4,7 +4,7 @@ import type { RedisLock } from '../../src';
 import { assertRejects } from '../support/assertRejects';
 import { LockProcess } from '../support/LockProcess';
 import { openLock } from '../support/locks';
-import { queueKey } from '../support/redisKeys';
+import { queueKey, standbyKey } from '../support/redisKeys';
 import { RedisServer } from '../support/RedisServer';
 import { captureProcessWarnings } from '../support/telemetry';
 import { WaiterGroup } from '../support/WaiterGroup';
@@ -141,6 +141,8 @@ suite('Wait queue', () => {
         const third = rival.acquire(null, 'key');
         await queued(3);
         child.pause();
+        // A waiter that pauses while it stands by is granted the lock, and blocks it like a paused holder.
+        await waitFor(() => redis.client.exists(standbyKey('key')), 0);
         const startedAt = performance.now();
         await lease.release();
         const secondLease = await second;

@@ -10,6 +10,11 @@ export function holdersKey(lockKey: string): string {
     return auxiliaryKey(lockKey, 'holders');
 }
 
+/** Names the string that exists briefly after a poll of the first waiter. */
+export function standbyKey(lockKey: string): string {
+    return auxiliaryKey(lockKey, 'standby');
+}
+
 function auxiliaryKey(lockKey: string, suffix: string): string {
     const hasHashTag = /^[^{]*\{[^}]+\}/.test(lockKey);
     return `${lockKey}:__redis-lock__:${hasHashTag ? '' : `{${lockKey}}:`}${suffix}`;

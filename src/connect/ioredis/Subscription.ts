@@ -12,6 +12,7 @@ const MAX_RECONNECT_DELAY_MS = 30_000;
 
 /** Publishes the way the lock scripts do, and returns the number of subscribers that the server counted. */
 const PUBLISH_TEST_MESSAGE = `return redis.call('publish', ARGV[1], ARGV[2])`;
+/** Never reaches the handler. The release script also sends it, to find out whether a client is alive. */
 const TEST_MESSAGE = '';
 
 type SubscriptionState =
