@@ -5,6 +5,7 @@ import { assertRejects } from '../support/assertRejects';
 import { openLock } from '../support/locks';
 import { waitForWaiters } from '../support/lockState';
 import { RedisServer } from '../support/RedisServer';
+import { forceSortedWait } from '../support/sortedWait';
 import { waitFor } from '../support/waitFor';
 
 suite('Multi-key locks', () => {
@@ -17,10 +18,27 @@ suite('Multi-key locks', () => {
         [lock, rival] = [await openLock(redis.settings), await openLock(redis.settings)];
     });
 
-    test('renew the keys that they have while waiting for the rest, even without autoRenew', async () => {
+    test('hold no key while they wait for a busy one', async () => {
         const blocker = await rival.acquire(null, 'b');
-        const waiter = lock.acquire(null, ['b', 'a'], { ttl: 600, autoRenew: false });
+        const waiter = lock.acquire(null, ['b', 'a']);
         await waitForWaiters(rival, 'b', 1);
+        assert.isTrue(await (await rival.tryAcquire(null, 'a'))?.release());
+        await blocker.release();
+        assert.isTrue(await (await waiter).release());
+    });
+
+    test('are served among single-key callers that keep every key busy', async () => {
+        const keys = Array.from({ length: 10 }, (_, index) => `key:${index}`);
+        let isServed = false;
+        const callers = [...keys, ...keys, ...keys, ...keys].map(async (key) => {
+            while (!isServed) await rival.withLock(null, key, () => sleep(1));
+        });
+        await lock.withLock(null, keys, () => (isServed = true));
+        await Promise.all(callers);
+    });
+
+    test('renew the keys that they have while waiting for the rest, even without autoRenew', async () => {
+        const [blocker, waiter] = await forceSortedWait(lock, rival, { ttl: 600, autoRenew: false });
         await assertRejects(rival.acquire(null, 'a', { timeout: 1200 }), 'LOCK_TIMEOUT');
         await blocker.release();
         const lease = await waiter;
@@ -29,9 +47,7 @@ suite('Multi-key locks', () => {
     });
 
     test('start over if a key is lost while waiting for the rest', async () => {
-        const blocker = await rival.acquire(null, 'b');
-        const waiter = lock.acquire(null, ['a', 'b']);
-        await waitForWaiters(rival, 'b', 1);
+        const [blocker, waiter] = await forceSortedWait(lock, rival);
         await redis.client.set('a', 'another client');
         await blocker.release();
         await waitForWaiters(rival, 'a', 1);

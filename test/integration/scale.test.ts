@@ -101,10 +101,10 @@ suite('Cost at scale', () => {
     suite('multi-key locks', () => {
         const keys = times(1000, (index) => `key:${index}`);
 
-        test('1,000 free keys take two round trips', async () => {
+        test('1,000 free keys take one round trip', async () => {
             const roundTrips = countRoundTrips();
             assert.isNotNull(await lock.tryAcquire(null, keys));
-            assert.strictEqual(roundTrips(), 2);
+            assert.strictEqual(roundTrips(), 1);
         });
 
         test('1,000 keys take at most five scripts each if one of them is held', async () => {

@@ -5,7 +5,8 @@ import { MemoryStore } from '../../src/store/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { Gate, runMicrotasks } from '../support/eventLoop';
 import { openLock } from '../support/locks';
-import { isLocked, waitForWaiters } from '../support/lockState';
+import { isLocked } from '../support/lockState';
+import { forceSortedWait } from '../support/sortedWait';
 import { waitFor } from '../support/waitFor';
 import { outageError } from '../support/outageError';
 
@@ -66,7 +67,7 @@ suite('Races and slow replies', () => {
         });
     }
 
-    test('a multi-key lock requests its first key alone, and the others concurrently', async () => {
+    test('a multi-key lock requests all its keys concurrently', async () => {
         const acquire = store.acquire.bind(store);
         let inFlight = 0;
         const concurrency: number[] = [];
@@ -77,7 +78,7 @@ suite('Races and slow replies', () => {
             return acquire(...args);
         };
         await lock.acquire(null, ['a', 'b', 'c', 'd']);
-        assert.deepEqual(concurrency, [1, 1, 2, 3]);
+        assert.deepEqual(concurrency, [1, 2, 3, 4]);
     });
 
     test('exactly one of two simultaneous multi-key tries wins, whatever their key order', async () => {
@@ -97,10 +98,8 @@ suite('Races and slow replies', () => {
     test('renewals of the earlier keys do not hide that a late key of a multi-key lock has expired', async () => {
         const rival = await openLock({}, store);
         const acquire = store.acquire.bind(store);
-        const blocker = await rival.acquire(null, 'b');
+        const [blocker, waiter] = await forceSortedWait(lock, rival, { ttl: 600, timeout: Infinity });
         let successor: Lease | undefined;
-        const waiter = lock.acquire(null, ['a', 'b'], { ttl: 600, timeout: Infinity });
-        await waitForWaiters(rival, 'b', 1);
         // During the grace period after a restart, a renewal recreates any key, even one that had another holder.
         const renew = store.renew.bind(store);
         store.renew = async (...args) => (await renew(...args)) || true;
