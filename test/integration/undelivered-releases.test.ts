@@ -86,6 +86,17 @@ suite('Releases during an outage', () => {
         assert.isNotNull(await retryUntilAnswered(() => lock.tryAcquire(null, 'key')));
     });
 
+    test('a try is not refused because of a call that was aborted while its request was in flight', async () => {
+        const controller = new AbortController();
+        proxy.partition();
+        const aborted = assertRejects(lock.acquire(null, 'key', { signal: controller.signal }), 'LOCK_ABORTED');
+        controller.abort();
+        await aborted;
+        const attempt = lock.tryAcquire(null, 'key');
+        proxy.heal();
+        assert.isNotNull(await attempt);
+    });
+
     test("a Redlock try is not refused because of the client's own release", async () => {
         const proxies = await Promise.all(servers.map(({ port }) => TcpProxy.start(port)));
         const redlock = await openLock({ ...connectionSettings(proxies), ...OPTIONS, 'options.topology': 'redlock' });
