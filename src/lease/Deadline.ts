@@ -28,11 +28,6 @@ export class Deadline {
     #monotonic = -Infinity;
     #wallClock = -Infinity;
 
-    /** The deadline on the monotonic clock. */
-    get monotonic(): number {
-        return this.#monotonic;
-    }
-
     /** Milliseconds until the deadline, or 0 if it has passed. */
     remaining(): number {
         return Math.max(0, Math.min(this.#monotonic - monotonicNow(), this.#wallClock - wallClockNow()));

@@ -9,6 +9,9 @@ export const PRIORITY_TICKET = 1;
 /** How long a released lock is reserved for the next waiter. */
 export const RESERVATION_TTL_MS = 1000;
 
+/** How long a wait queue outlasts its last poll, at most. */
+export const QUEUE_TTL_MS = 60_000;
+
 /** How often a waiter at the front of the queue polls, in case a notification was lost. */
 export const POLL_INTERVAL_MS = 2000;
 
@@ -87,7 +90,7 @@ export interface Release {
     /** By then the key has expired anyway, so the release is no longer retried. */
     readonly expiresAt: number;
     /** Undoes a transfer: the lock returns to this holder id, with its expiry unchanged, instead of becoming free. */
-    readonly returnTo?: string;
+    readonly returnTo?: string | undefined;
     /** The lock is another caller's. With Redlock, it counts as held if any node had it. */
     readonly isForced?: true;
 }

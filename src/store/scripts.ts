@@ -24,7 +24,7 @@
 import { defineScript } from '../connect/Script';
 import { RESERVED_MARKER } from '../keys';
 import { MAX_HOLDER_ID_BYTES } from './holderId';
-import { NEW_TICKET, RESERVATION_TTL_MS } from './LockStore';
+import { NEW_TICKET, QUEUE_TTL_MS, RESERVATION_TTL_MS } from './LockStore';
 
 /** The value of the lock key while it has shared holders. */
 export const SHARED_VALUE = `${RESERVED_MARKER}:shared`;
@@ -33,7 +33,7 @@ export const SHARED_VALUE = `${RESERVED_MARKER}:shared`;
 export const CHANNEL_PREFIX = 'redis-lock:';
 
 /** The shortest time between two sweeps of a wait queue. It is several times the longest poll interval. */
-export const SWEEP_INTERVAL_MS = 30_000;
+export const SWEEP_INTERVAL_MS = QUEUE_TTL_MS / 2;
 
 /** For how long a poll shows that the first waiter is alive, so that a release may grant it the lock directly. */
 export const STANDBY_TTL_MS = 250;

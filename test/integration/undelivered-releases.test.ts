@@ -9,6 +9,7 @@ import { afterTest } from '../support/hooks';
 import { connectionSettings, openLock } from '../support/locks';
 import { waitForWaiters } from '../support/lockState';
 import { RedisServer } from '../support/RedisServer';
+import { realTime, stubTime } from '../support/stubTime';
 import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
 
@@ -95,6 +96,16 @@ suite('Releases during an outage', () => {
         const attempt = lock.tryAcquire(null, 'key');
         proxy.heal();
         assert.isNotNull(await attempt);
+    });
+
+    test('the release of a resumed lock is retried for as long as the expiry that it inherited', async () => {
+        await lock.acquire(null, 'key', { owner: 'job', autoRenew: false });
+        const lease = await lock.resume(null, 'key', 'job', { ttl: 60_000 });
+        redirect(CLOSED_PORT);
+        await lease?.release();
+        stubTime({ monotonicNow: () => realTime.monotonicNow() + HOUR / 2 });
+        proxy.redirect(redis.port);
+        await waitFor(() => redis.client.exists('key'), 0);
     });
 
     test("a Redlock try is not refused because of the client's own release", async () => {
