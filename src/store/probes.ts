@@ -1,8 +1,8 @@
 /* The checks with which `open` verifies that a server can run the lock as configured. They write no data. */
-import { isKeyForbidden } from '../connect/failures';
+import { isKeyForbidden, isUnexplainedDisconnect } from '../connect/failures';
 import type { RedisConnection } from '../connect/RedisConnection';
 import type { Settings } from '../config/settings';
-import { badOption, isRetryable } from '../errors';
+import { badOption, isLockError, isRetryable } from '../errors';
 import { scriptKeysFor } from './auxiliaryKeys';
 import { RELEASE, TRANSFER } from './scripts';
 
@@ -25,13 +25,7 @@ export async function probeScripts(connection: RedisConnection, { topology, key_
 
 /** @throws ConfigException `BAD_OPTION` if the server lacks a command that a configured option needs */
 export async function probeOptions(connection: RedisConnection, settings: Settings): Promise<void> {
-    if (settings.replicas > 0) {
-        await probeWait(connection, settings).catch(async (error: unknown) => {
-            // Some proxies reject WAIT by closing the connection. If other requests work, this was no outage.
-            if (isRetryable(error)) await probeScripts(connection, settings);
-            throw missingCommandError('options.replicas', 'WAIT', error);
-        });
-    }
+    if (settings.replicas > 0) await probeWait(connection, settings);
     if (settings.grace_period > 0) {
         await probeUptime(connection, settings).catch((error: unknown) => {
             throw isRetryable(error) ? error : missingCommandError('options.grace_period', 'INFO', error);
@@ -44,10 +38,17 @@ function missingCommandError(option: string, command: string, cause: unknown): E
     return badOption(option, `needs the ${command} command, which this server does not allow. ${message}`);
 }
 
-/** Tries twice, so that one broken connection is not mistaken for a rejection. */
-function probeWait(connection: RedisConnection, settings: Settings): Promise<void> {
-    const wait = (): Promise<void> => callAnyPrimary(connection, 'wait', 0, 1);
-    return wait().catch(() => probeScripts(connection, settings).then(wait));
+/** Some proxies reject WAIT by closing the connection. It tries twice, so that one broken connection is not taken for that. */
+async function probeWait(connection: RedisConnection, settings: Settings, isLastTry = false): Promise<void> {
+    try {
+        await callAnyPrimary(connection, 'wait', 0, 1);
+    } catch (error) {
+        // If this fails too, it is an outage.
+        await probeScripts(connection, settings);
+        if (!isLastTry) return probeWait(connection, settings, true);
+        const isRejection = isLockError(error, 'SERVER_REFUSED') || isUnexplainedDisconnect(error as Error);
+        throw isRejection ? missingCommandError('options.replicas', 'WAIT', error) : error;
+    }
 }
 
 /** Prefers INFO inside a script, as the grace period uses it, because a proxy may reject the plain command. */
