@@ -435,6 +435,8 @@ export type InspectReply = [expiresIn: number, waiters: number, holderIds: strin
 /** Reads the state of a lock. Takes no arguments. Reply: an {@link InspectReply}. */
 export const INSPECT = defineScript(`
 ${HELPERS}
+-- Changes nothing, but a demoted primary rejects it. Its data may be stale, and would make resume refuse a job.
+redis.call('zrem', queueKey, '')
 local expiresIn, value = redis.call('pttl', lockKey), truncatedLockValue()
 local holders = expiresIn == -2 and {} or { value }
 if value == SHARED_VALUE then holders = redis.call('zrangebyscore', holdersKey, nowMs + 1, '+inf') end

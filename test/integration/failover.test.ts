@@ -43,6 +43,15 @@ suite('A failover, by default', () => {
         await waitFor(() => signal.aborted);
     });
 
+    test('resume does not believe a demoted primary that lacks the lock', async () => {
+        pair.replicationLink.partition();
+        await pair.promoteReplica();
+        await pair.primary.client.replicaof(pair.replica.host, 1);
+        await (await openLock(pair.settings)).acquire(null, 'key', { owner: 'job', autoRenew: false, ttl: HOUR });
+        await waitFor(async () => /uptime_in_seconds:([4-9]|\d\d)/.test(await pair.replica.client.info('server')));
+        assert.isNotNull(await lock.resume(null, 'key', 'job'));
+    });
+
     test('a release that was not replicated is repeated on the new primary', async () => {
         const lease = await lock.acquire(null, 'key');
         await pair.primary.waitForReplica();
