@@ -1,4 +1,10 @@
-import { lauxlib, lua, lualib, to_luastring } from 'fengari';
+import { requireEdited } from './requireEdited';
+
+// Fengari clears every stack slot with `delete`, for which V8 leaves optimized code. That took a third of its time.
+const { lauxlib, lua, lualib, to_luastring } = requireEdited(
+    () => require('fengari'),
+    (code) => code.replaceAll(/delete (L\.stack\[.+?\]);/g, '$1 = undefined;'),
+);
 
 /** A Redis reply. Error replies are thrown instead. */
 export type Reply = string | number | null | Reply[];
@@ -6,6 +12,8 @@ export type Reply = string | number | null | Reply[];
 export type Call = (name: string, ...args: string[]) => Reply;
 
 const L = lauxlib.luaL_newstate();
+const KEYS = to_luastring('KEYS');
+const ARGV = to_luastring('ARGV');
 /** The Lua registry reference of each compiled script, by its source. */
 const compiled = new Map<string, number>();
 let redis: Call = () => null;
@@ -30,10 +38,10 @@ export function runScript(call: Call, source: string, keys: string[], args: stri
         if (lauxlib.luaL_loadstring(L, to_luastring(source)) !== 0) throw new Error(lua.lua_tojsstring(L, -1));
         compiled.set(source, lauxlib.luaL_ref(L, lua.LUA_REGISTRYINDEX));
     }
-    for (const [name, values] of Object.entries({ KEYS: keys, ARGV: args })) {
-        push(values);
-        lua.lua_setglobal(L, to_luastring(name));
-    }
+    push(keys);
+    lua.lua_setglobal(L, KEYS);
+    push(args);
+    lua.lua_setglobal(L, ARGV);
     lua.lua_rawgeti(L, lua.LUA_REGISTRYINDEX, compiled.get(source));
     const hasFailed = lua.lua_pcall(L, 0, 1, 0) !== 0;
     const reply = pop();
@@ -43,9 +51,10 @@ export function runScript(call: Call, source: string, keys: string[], args: stri
 
 /** Implements `redis.call`. */
 function redisCall(): number {
-    const [name = '', ...args] = Array.from({ length: lua.lua_gettop(L) }, popArgument).toReversed();
+    const args: string[] = [];
+    for (let index = 2; index <= lua.lua_gettop(L); index += 1) args.push(argumentAt(index));
     try {
-        push(redis(name, ...args));
+        push(redis(argumentAt(1), ...args));
         return 1;
     } catch (error) {
         push((error as Error).message);
@@ -53,18 +62,18 @@ function redisCall(): number {
     }
 }
 
-/** Pops an argument of a command. Unlike in a reply, a number keeps its fraction. */
-function popArgument(): string {
-    const number = lua.lua_type(L, -1) === lua.LUA_TNUMBER ? lua.lua_tonumber(L, -1) : undefined;
-    const value = pop();
-    return String(number ?? value);
+/** Reads an argument of a command. Unlike in a reply, a number keeps its fraction. */
+function argumentAt(index: number): string {
+    return lua.lua_type(L, index) === lua.LUA_TNUMBER
+        ? String(lua.lua_tonumber(L, index))
+        : lua.lua_tojsstring(L, index);
 }
 
 /** Pushes a value. Numbers become doubles, as in Redis, because Fengari's integers have only 32 bits. */
 function push(value: Reply): void {
     if (value === null) lua.lua_pushboolean(L, false);
     else if (typeof value === 'number') lua.lua_pushnumber(L, value);
-    else if (typeof value === 'string') lua.lua_pushstring(L, to_luastring(value));
+    else if (typeof value === 'string') lua.lua_pushstring(L, Buffer.from(value, 'latin1'));
     else {
         lua.lua_createtable(L, value.length, 0);
         for (const [index, item] of value.entries()) {

@@ -33,6 +33,8 @@ async function search(simulator: Simulator, { appliesTo, edits }: Mutant): Promi
 async function main(): Promise<void> {
     const simulator = new Simulator();
     if (count === '1') simulator.time.onTrace = console.log;
+    // Faults cause many errors, whose stack traces are expensive. The replay of a seed still shows them.
+    else Error.stackTraceLimit = 0;
     if (mutantNames.length === 0) await search(simulator, UNMODIFIED);
     for (const name of mutantNames) {
         const mutant = MUTANTS[name];

@@ -1,2 +1,0 @@
-/** Fengari, a Lua 5.3 implementation in JavaScript, ships no type declarations. */
-declare module 'fengari';
