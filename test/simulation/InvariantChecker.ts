@@ -51,6 +51,10 @@ export class InvariantChecker {
         this.#simulator = simulator;
     }
 
+    get grantCount(): number {
+        return this.#holds.length;
+    }
+
     reportViolation(message: string): void {
         this.violation ??= message;
     }

@@ -14,6 +14,13 @@ const holderIdModule = require(HOLDER_ID_MODULE_PATH) as object;
 /** Faults are injected during this period after the start. */
 const FAULT_WINDOW_MS = 3000;
 
+export interface Outcome {
+    /** The first violation, if there is one. */
+    readonly violation: string | undefined;
+    /** How many grants were checked. Each key of a multi-key lock counts as one. */
+    readonly grants: number;
+}
+
 /** One run: a few processes contend for a few keys while the nemesis injects faults, and then they shut down. */
 export class Simulation {
     readonly #simulator: Simulator;
@@ -34,14 +41,13 @@ export class Simulation {
         Object.assign(holderIdModule, require(HOLDER_ID_MODULE_PATH));
     }
 
-    /** @returns the first violation, if there is one */
-    async run(): Promise<string | undefined> {
+    async run(): Promise<Outcome> {
         const onUncaught = (error: Error): void => this.#checker.reportViolation(`uncaught ${error.stack}`);
         process.on('uncaughtException', onUncaught);
         await this.#runWorkload();
         await this.#shutDown();
         process.off('uncaughtException', onUncaught);
-        return this.#checker.violation;
+        return { violation: this.#checker.violation, grants: this.#checker.grantCount };
     }
 
     async #runWorkload(): Promise<void> {

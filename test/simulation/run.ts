@@ -17,17 +17,19 @@ const [count = '1000', firstSeed = '1', ...mutantNames] = process.argv.slice(2);
 
 async function search(simulator: Simulator, { appliesTo, edits }: Mutant): Promise<void> {
     const { Simulation } = loadMutated(edits);
+    let grantCount = 0;
     for (let seed = Number(firstSeed), runs = 0; runs < Number(count); seed += 1) {
         simulator.reset(seed);
         if (!appliesTo(simulator)) continue;
         runs += 1;
-        const violation = await new Simulation(simulator).run();
+        const { violation, grants } = await new Simulation(simulator).run();
+        grantCount += grants;
         if (violation === undefined) continue;
         console.log(`Seed ${seed} (run ${runs}): ${violation}. Replay it with: npm run simulate -- 1 ${seed}`);
         process.exitCode = 1;
         return;
     }
-    console.log(`${count} simulations passed`);
+    console.log(`${count} simulations passed, ${grantCount} grants checked`);
 }
 
 async function main(): Promise<void> {

@@ -17,7 +17,7 @@ suite('Simulation', function () {
     this.timeout(600_000);
 
     test('finds no violation in the lock', () => {
-        assert.deepEqual(simulate('100'), ['100 simulations passed']);
+        assert.match(simulate('100').join('\n'), /^100 simulations passed, [1-9]\d* grants checked$/);
     });
 
     test('detects every mutant', () => {
