@@ -1,6 +1,7 @@
 import { errorCode } from '../../src/errors';
 import type { AcquireOptions, Lease, LockContext, RedisLock } from '../../src/index';
 import type { InvariantChecker } from './InvariantChecker';
+import type { Claim } from './ReportChecker';
 import { MAX_TTL_MS } from './Simulator';
 import type { Simulator } from './Simulator';
 import type { Machine } from './VirtualTime';
@@ -80,9 +81,12 @@ export class Caller {
         const method = random.pick(METHODS.filter((name) => name !== 'resume' || servers.length === 1));
         const request = this.#randomRequest(random.pick(limits));
         time.trace(time.machine?.name, method, request.keys, JSON.stringify(request.options));
-        if (method === 'campaign') return this.#campaign(request);
+        if (method === 'campaign') return this.#withClaim(request, () => this.#campaign(request));
         if (method === 'resume') return this.#handOver();
-        if (method === 'ILock') return this.#useILock(request);
+        if (method === 'ILock') {
+            const plainRequest = { ...request, keys: random.pick(KEYS), options: { timeout: request.options.timeout } };
+            return this.#withClaim(plainRequest, (claim) => this.#useILock(plainRequest, claim));
+        }
         return this.#callWith(method, null, request, (lease) => this.#criticalSection(lease, request));
     }
 
@@ -104,17 +108,48 @@ export class Caller {
     }
 
     /** Runs the callback under a lock that it takes with the given method. */
-    async #callWith(
+    #callWith(
         method: (typeof NESTED_METHODS)[number],
+        context: LockContext,
+        request: Request,
+        callback: (lease: Lease) => Promise<void>,
+    ): Promise<void> {
+        const { keys, options } = request;
+        return this.#withClaim(request, async (claim) => {
+            if (method === 'withLock') return this.#callWithLock(context, request, callback);
+            const lease = await this.#lock[method](context, keys, options);
+            if (lease === null) return this.#checker.reports.checkContention(claim);
+            await callback(lease);
+            await this.#release(lease);
+        });
+    }
+
+    async #callWithLock(
         context: LockContext,
         { keys, options }: Request,
         callback: (lease: Lease) => Promise<void>,
     ): Promise<void> {
-        if (method === 'withLock') return this.#lock.withLock(context, keys, options, callback);
-        const lease = await this.#lock[method](context, keys, options);
-        if (lease === null) return;
-        await callback(lease);
-        await lease.release();
+        let leaseHeldToTheEnd: Lease | undefined;
+        try {
+            await this.#lock.withLock(context, keys, options, async (lease) => {
+                await callback(lease);
+                if (lease.isHeld()) leaseHeldToTheEnd = lease;
+            });
+        } catch (error) {
+            const isLost = errorCode(error) === 'LOCK_LOST';
+            if (isLost && leaseHeldToTheEnd !== undefined) this.#checker.reports.checkLoss(leaseHeldToTheEnd);
+            throw error;
+        }
+    }
+
+    async #release(lease: Lease): Promise<void> {
+        const wasHeld = lease.isHeld();
+        if (!(await lease.release()) && wasHeld) this.#checker.reports.checkLoss(lease);
+    }
+
+    #withClaim<T>({ keys, options, requestedAt }: Request, call: (claim: Claim) => Promise<T>): Promise<T> {
+        const terms = { keys: [keys].flat(), owner: options.owner, isResumption: false, requestedAt };
+        return this.#checker.reports.withClaim(terms, call);
     }
 
     async #campaign(request: Request): Promise<void> {
@@ -135,7 +170,7 @@ export class Caller {
             if (random.chance(0.7)) return endTerm;
             await time.sleep(random.between(0, 200));
             endTerm();
-            await lease.release();
+            await this.#release(lease);
             return undefined;
         });
         time.after(random.between(0, 2000), () => void election.resign());
@@ -143,27 +178,47 @@ export class Caller {
     }
 
     /** Takes a lock for a job, and delivers that job twice. At most one delivery may resume the lock. */
-    async #handOver(): Promise<void> {
-        const { faultLevel, random, servers, time } = this.#simulator;
+    #handOver(): Promise<void> {
+        const { random, time } = this.#simulator;
         const key = random.pick(KEYS);
-        const owner = `job${random.next()}`;
-        const options = { owner, autoRenew: false, timeout: Infinity, ttl: random.pick(TTLS_MS) };
+        const options = {
+            owner: `job${random.next()}`,
+            autoRenew: false,
+            timeout: Infinity,
+            ttl: random.pick(TTLS_MS),
+        };
         const request = { keys: key, limit: 1, options, requestedAt: time.now };
-        const original = await this.#lock.acquire(null, key, options);
+        return this.#withClaim(request, async () => {
+            const original = await this.#lock.acquire(null, key, options);
+            await this.#deliverTwice(original, options.owner, request);
+        });
+    }
+
+    async #deliverTwice(original: Lease, owner: string, request: Request): Promise<void> {
+        const { faultLevel, random, time } = this.#simulator;
+        const { ledger, reports } = this.#checker;
+        const { key } = original;
         const section = this.#beginSection(original, request);
         // From here on, the jobs are responsible for the lock.
         section.handles.length = 0;
+        reports.dispossess(original.holderId);
         let resumeCount = 0;
-        const runJob = async (lock: RedisLock): Promise<void> => {
-            const lease = await lock.resume(null, key, owner, { ttl: random.pick(TTLS_MS) });
-            if (lease === null) return;
-            resumeCount += 1;
-            // A known limitation: a delayed request of an abandoned attempt creates a second grant with the same owner.
-            const hasSecondGrant = servers[0]?.orphanedAcquires.some((holderId) => holderId.endsWith(owner));
-            if (resumeCount > 1 && !hasSecondGrant) this.#checker.reportViolation(`lock ${key} was resumed twice`);
-            await this.#criticalSection(lease, { ...request, options: {} });
-            await lease.release();
-        };
+        const runJob = (lock: RedisLock): Promise<void> =>
+            reports.withClaim({ keys: [key], owner, isResumption: true, requestedAt: time.now }, async (claim) => {
+                const lease = await lock.resume(null, key, owner, { ttl: random.pick(TTLS_MS) });
+                if (lease === null) {
+                    if (resumeCount === 0) reports.checkRefusedResume(claim, original);
+                    return;
+                }
+                resumeCount += 1;
+                // A known limitation: a delayed request of an abandoned attempt creates a second grant with the same owner.
+                const hasSecondGrant = ledger.overtakenCalls.some(
+                    ({ args, script }) => script === 'ACQUIRE' && args[0]?.endsWith(owner),
+                );
+                if (resumeCount > 1 && !hasSecondGrant) this.#checker.reportViolation(`lock ${key} was resumed twice`);
+                await this.#criticalSection(lease, { ...request, options: {} });
+                await this.#release(lease);
+            });
         const deliveries = [this.#deliver(runJob), this.#deliver(runJob)];
         // Awaiting a promise of another machine would continue this code on that machine.
         while (resumeCount === 0 && deliveries.some((isPending) => isPending())) await time.sleep(20);
@@ -188,6 +243,7 @@ export class Caller {
 
     #beginSection(lease: Lease, { limit, options, requestedAt }: Request): Section {
         const { autoRenew = true, minHoldTime = 0 } = options;
+        this.#checker.reports.watch(lease, minHoldTime);
         const handles: Section['handles'] = [lease];
         const isHeld = (): boolean => handles.some((handle) => handle.isHeld());
         const grant = { limit, requestedAt, minHoldTime, isHeld, lease, autoRenew };
@@ -212,7 +268,9 @@ export class Caller {
         const canNest = time.machine !== null && this.#peers.get(time.machine) === this.#lock;
         const nestedCall =
             canNest && random.chance(0.3)
-                ? this.#completes(this.#callNested(lease, request.limit, section))
+                ? this.#completes(
+                      this.#checker.reports.keepInUse(lease, this.#callNested(lease, request.limit, section)),
+                  )
                 : undefined;
         if (random.chance(0.5)) await nestedCall;
         if (request.options.autoRenew === false && random.chance(0.3) && !lease.signal.aborted) {
@@ -231,15 +289,19 @@ export class Caller {
         const key = random.pick(KEYS);
         const isReentrant = outer.keys.includes(key);
         const wasHeld = outer.isHeld();
-        if (isReentrant && wasHeld && limit === 1 && random.chance(0.3))
+        if (isReentrant && wasHeld && limit === 1 && random.chance(0.3)) {
             return this.#reenterILock(outer, key, outerSection);
+        }
         const request = { keys: key, limit, options: { ...limitOptions(limit), timeout: 300 }, requestedAt: time.now };
         await this.#callWith(random.pick(NESTED_METHODS), outer, request, async (nested) => {
             if (isReentrant && !wasHeld) this.#checker.reportViolation(`a lost lease re-entered lock ${key}`);
             if (isReentrant !== (nested.holderId === outer.holderId)) {
                 this.#checker.reportViolation(`a nested call did not share the grant of lock ${key}`);
             }
-            if (isReentrant) outerSection.handles.push(nested);
+            if (isReentrant) {
+                this.#checker.reports.watch(nested);
+                outerSection.handles.push(nested);
+            }
             const section = isReentrant ? undefined : this.#beginSection(nested, request);
             await time.sleep(random.between(0, 200));
             if (faultLevel === 'none' && !nested.isHeld()) {
@@ -261,9 +323,9 @@ export class Caller {
     }
 
     /** Uses the methods of the toolkit's `ILock` interface. */
-    async #useILock({ options: { timeout }, requestedAt }: Request): Promise<void> {
+    async #useILock({ options: { timeout }, requestedAt }: Request, claim: Claim): Promise<void> {
         const { faultLevel, random, time } = this.#simulator;
-        const key = random.pick(KEYS);
+        const [key = ''] = claim.keys;
         // Every operation has its own context object, but they all share one trace id.
         const ownContext = { get: (name: string) => (name === 'trace_id' ? 'request' : undefined) };
         const context: LockContext = random.pick([null, 'request', ownContext, ownContext]);
@@ -271,7 +333,7 @@ export class Caller {
         try {
             if (random.chance(0.5)) isAcquired = await this.#lock.tryAcquireLock(context, key, MAX_TTL_MS);
             else isAcquired = await this.#lock.acquireLock(context, key, MAX_TTL_MS, timeout).then(() => true);
-            if (!isAcquired) return;
+            if (!isAcquired) return this.#checker.reports.checkContention(claim);
             // Under severe faults the reply may be arbitrarily old, so the caller cannot rely on the lock.
             const isHeld = (): boolean => faultLevel !== 'severe';
             const finish = this.#checker.recordGrant({ key, limit: 1, requestedAt, isHeld });

@@ -1,16 +1,7 @@
 import { EventEmitter } from 'node:events';
 import type { Reply } from './lua';
-import type { FakeRedis } from './FakeRedis';
+import type { FakeServer, ScriptCall, ServerObserver } from './FakeServer';
 import type { Machine, VirtualTime } from './VirtualTime';
-
-export interface FakeServer {
-    readonly machine: Machine;
-    readonly redis: FakeRedis;
-    /** Whether the next release resets its connection instead of being executed. */
-    dropsNextRelease: boolean;
-    /** The holder ids of acquire requests that were executed after their connection had been closed. */
-    readonly orphanedAcquires: string[];
-}
 
 /** The network between the clients and the servers. */
 export interface Network {
@@ -19,6 +10,7 @@ export interface Network {
     latency(messagesAhead: number): number;
     /** The name of each script of the lock, by SHA and by source. */
     readonly scriptNames: ReadonlyMap<string, string>;
+    readonly observer: ServerObserver | undefined;
 }
 
 /** One direction of a connection. */
@@ -36,6 +28,7 @@ export class FakeSocket extends EventEmitter {
     isBlackholed = false;
     readonly machine: Machine | null;
     readonly server: FakeServer;
+    readonly openedAt: number;
     readonly #network: Network;
     readonly #time: VirtualTime;
     readonly #requests: Direction = { inFlight: 0, lastArrivalAt: 0 };
@@ -47,6 +40,7 @@ export class FakeSocket extends EventEmitter {
         this.#network = network;
         this.#time = network.time;
         this.machine = this.#time.machine;
+        this.openedAt = this.#time.now;
         this.#time.after(network.latency(0), () => {
             this.connecting = false;
             if (this.machine?.isOffline || server.machine.isOffline) this.destroy(new Error('connect ECONNREFUSED'));
@@ -79,6 +73,11 @@ export class FakeSocket extends EventEmitter {
         this.#time.after(0, close, this.machine);
     }
 
+    /** Breaks the connection. */
+    reset(): void {
+        this.destroy(new Error('read ECONNRESET'));
+    }
+
     /** Lets the server detect that the connection is closed. */
     closeServerSide(): void {
         this.server.redis.unsubscribe(this.#onMessage);
@@ -97,36 +96,45 @@ export class FakeSocket extends EventEmitter {
         // A minimal RESP parser: no argument contains CRLF.
         for (const request of data.split(/\*\d+\r\n/).slice(1)) {
             const [name = '', ...args] = request.split('\r\n').filter((_, index) => index % 2 === 1);
-            const script = this.#network.scriptNames.get(args[0] ?? '');
-            if (script === 'RELEASE' && this.server.dropsNextRelease) {
-                this.server.dropsNextRelease = false;
-                return this.destroy(new Error('read ECONNRESET'));
-            }
-            const scriptArgs = args.slice(2 + Number(args[1]));
-            if (script === 'ACQUIRE' && this.destroyed) this.server.orphanedAcquires.push(scriptArgs[0] ?? '');
-            const reply = this.#execute(name, args);
-            if (script !== undefined)
-                this.#time.trace(this.server.machine.name, script, args[2], ...scriptArgs, '→', reply);
-            this.#send(reply);
+            const call = this.#toScriptCall(args);
+            if (call !== undefined && this.server.beforeScript.spring(call)) return;
+            this.#send(call === undefined ? encode(this.#execute(name, args)) : this.#runScript(call, name, args));
         }
     }
 
-    #execute(name: string, args: string[]): string {
+    /** Returns undefined unless the arguments are those of EVAL or EVALSHA with one of the lock's scripts. */
+    #toScriptCall([source = '', keyCount, ...rest]: string[]): ScriptCall | undefined {
+        const script = this.#network.scriptNames.get(source);
+        if (script === undefined) return undefined;
+        return { socket: this, script, key: rest[0] ?? '', args: rest.slice(Number(keyCount)) };
+    }
+
+    #runScript(call: ScriptCall, name: string, args: string[]): string {
+        const reply = this.#execute(name, args);
+        this.#time.trace(this.server.machine.name, call.script, call.key, ...call.args, '→', reply);
+        if (!(reply instanceof Error)) {
+            this.#network.observer?.onScript(call);
+            this.server.afterScript.spring(call, reply);
+        }
+        return encode(reply);
+    }
+
+    #execute(name: string, args: string[]): Reply | Error {
         const { redis } = this.server;
-        if (name === 'hello' || name === 'ping') return encode('OK');
+        if (name === 'hello' || name === 'ping') return 'OK';
         if (name === 'subscribe') {
             redis.subscribe(args[0] ?? '', this.#onMessage);
-            return encode(['subscribe', ...args, 1], '>');
+            return ['subscribe', ...args, 1];
         }
         try {
-            return encode(redis.call(name, ...args));
+            return redis.call(name, ...args);
         } catch (error) {
-            return `-${(error as Error).message}\r\n`;
+            return error as Error;
         }
     }
 
     readonly #onMessage = (channel: string, message: string): void => {
-        this.#send(encode(['message', channel, message], '>'));
+        this.#send(encode(['message', channel, message]));
     };
 
     #send(data: string): void {
@@ -149,10 +157,11 @@ export class FakeSocket extends EventEmitter {
     }
 }
 
-/** Encodes a reply in RESP3. `arrayPrefix` is `>` for push messages. */
-function encode(reply: Reply, arrayPrefix = '*'): string {
-    if (reply === null) return '_\r\n';
+/** Encodes a reply in RESP2, which the lock's connections use. */
+function encode(reply: Reply | Error): string {
+    if (reply instanceof Error) return `-${reply.message}\r\n`;
+    if (reply === null) return '$-1\r\n';
     if (typeof reply === 'number') return `:${reply}\r\n`;
     if (typeof reply === 'string') return `$${reply.length}\r\n${reply}\r\n`;
-    return `${arrayPrefix}${reply.length}\r\n${reply.map((item) => encode(item)).join('')}`;
+    return `*${reply.length}\r\n${reply.map(encode).join('')}`;
 }

@@ -1,6 +1,8 @@
 import { isLockError } from '../../src/index';
 import type { Lease } from '../../src/index';
 import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
+import { Ledger } from './Ledger';
+import { ReportChecker } from './ReportChecker';
 import type { FaultLevel, Simulator } from './Simulator';
 import type { Machine } from './VirtualTime';
 
@@ -40,6 +42,8 @@ const MAX_SERVER_SKEW_MS = 5;
 /** Checks the safety, liveness and fairness of every grant, and records the first violation. */
 export class InvariantChecker {
     violation: string | undefined;
+    readonly ledger: Ledger;
+    readonly reports: ReportChecker;
     /** Grants with a fencing token up to this value may have been revoked without their holder's knowledge. */
     #revokedUpTo = 0;
     /** The grace period after the most recent restart. */
@@ -49,6 +53,8 @@ export class InvariantChecker {
 
     constructor(simulator: Simulator) {
         this.#simulator = simulator;
+        this.ledger = new Ledger(simulator.time);
+        this.reports = new ReportChecker(simulator, this.ledger, (message) => this.reportViolation(message));
     }
 
     get grantCount(): number {

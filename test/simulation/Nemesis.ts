@@ -2,7 +2,7 @@ import type { RedisLock } from '../../src/index';
 import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
 import { KEYS } from './Caller';
 import type { Snapshot } from './FakeRedis';
-import type { FakeServer } from './FakeSocket';
+import type { FakeServer } from './FakeServer';
 import type { InvariantChecker } from './InvariantChecker';
 import type { Simulator } from './Simulator';
 import type { Machine } from './VirtualTime';
@@ -72,13 +72,10 @@ export class Nemesis {
             this.#startMachine();
         },
         // The callers open the client again.
-        close: ({ lock, machine }) => {
-            machine.closedAt = this.#simulator.time.now;
-            this.#simulator.time.after(0, () => void lock.close(null), machine);
-        },
+        close: ({ lock, machine }) => this.#simulator.time.after(0, () => void this.#close(lock, machine), machine),
         forceRelease: ({ key, lock, machine }) =>
             this.#simulator.time.after(0, () => void this.#forceRelease(lock, key).catch(() => undefined), machine),
-        dropRelease: ({ server }) => (server.dropsNextRelease = true),
+        dropRelease: ({ server }) => this.#dropNextRelease(server),
         flushScripts: ({ server }) => server.redis.call('script', 'flush'),
     };
 
@@ -91,8 +88,23 @@ export class Nemesis {
         deleteQueue: ({ key, server }) => server.redis.call('del', scriptKeysFor(key)[1]),
     };
 
-    #deleteKey({ redis }: FakeServer, key: string): void {
-        redis.call('del', key);
+    async #close(lock: RedisLock, machine: Machine): Promise<void> {
+        machine.closedAt = this.#simulator.time.now;
+        await lock.close(null);
+        // Nested calls are admitted until the client has drained.
+        machine.closedAt = this.#simulator.time.now;
+    }
+
+    #dropNextRelease(server: FakeServer): void {
+        server.beforeScript.add(({ script, socket }) => {
+            if (script === 'RELEASE') socket.reset();
+            return script === 'RELEASE';
+        });
+    }
+
+    #deleteKey(server: FakeServer, key: string): void {
+        server.redis.call('del', key);
+        this.#checker.ledger.onDataReplaced(server);
         this.#checker.revokeGrants();
     }
 
@@ -123,18 +135,21 @@ export class Nemesis {
         if (holder === undefined || holder.foreign) return;
         // The release can take effect at any time until its reply arrives, or even later if the request fails.
         this.#checker.beginRevocation();
+        this.#checker.reports.dispossess(holder.holderId);
         const revoke = (): void => this.#checker.revokeGrants();
         const released = lock.forceRelease(null, key, { holderId: holder.holderId });
         await released.then(revoke, () => this.#simulator.time.after(MAX_REQUEST_DELAY_MS, revoke, null));
     }
 
     /** Acts as another lock library, which acquires with SET NX and releases with compare-and-delete. */
-    async #holdForeignLock({ machine, redis }: FakeServer, key: string): Promise<void> {
+    async #holdForeignLock(server: FakeServer, key: string): Promise<void> {
+        const { machine, redis } = server;
         const { random, time } = this.#simulator;
         const ttl = random.between(100, 2000);
         const token = `foreign${random.next()}`;
         while (machine.isOffline || redis.call('set', key, token, 'px', String(ttl), 'nx') === null)
             await time.sleep(50);
+        this.#checker.ledger.update(server, key);
         const validUntil = time.now + ttl * 0.99;
         const finish = this.#checker.recordGrant({
             key,
@@ -146,5 +161,6 @@ export class Nemesis {
         await time.sleep(random.between(0, 2000));
         finish();
         if (redis.call('get', key) === token) redis.call('del', key);
+        this.#checker.ledger.update(server, key);
     }
 }

@@ -33,6 +33,7 @@ export class Simulation {
     constructor(simulator: Simulator) {
         this.#simulator = simulator;
         this.#checker = new InvariantChecker(simulator);
+        simulator.observer = this.#checker.ledger;
         for (const [name, script] of Object.entries(scripts)) {
             if (typeof script === 'object') simulator.scriptNames.set(script.sha, name).set(script.text, name);
         }
@@ -86,6 +87,7 @@ export class Simulation {
         time.after(timeoutMs, onTimeout, null);
         await time.runUntil(() => {
             this.#checker.checkMutualExclusion();
+            this.#checker.reports.checkLeases();
             return this.#checker.violation !== undefined || condition();
         });
     }

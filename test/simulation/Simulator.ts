@@ -2,10 +2,10 @@ import crypto from 'node:crypto';
 import net from 'node:net';
 import os from 'node:os';
 import { Random } from '../support/Random';
-import { FakeRedis } from './FakeRedis';
 import type { Snapshot } from './FakeRedis';
+import { FakeServer } from './FakeServer';
+import type { ServerObserver } from './FakeServer';
 import { FakeSocket } from './FakeSocket';
-import type { FakeServer } from './FakeSocket';
 import { Machine, VirtualTime } from './VirtualTime';
 
 /** The longest TTL in a simulation, and the grace period if there is one. */
@@ -33,6 +33,7 @@ export class Simulator {
     gracePeriodMs = 0;
     restartCount = 0;
     readonly scriptNames = new Map<string, string>();
+    observer: ServerObserver | undefined;
     /** A simulation either suspends machines or steps their wall clocks. With both, elapsed time is unknowable. */
     #clockFault: 'suspend' | 'step' = 'step';
     #machineCount = 0;
@@ -60,8 +61,10 @@ export class Simulator {
         const needsGracePeriod = this.faultLevel === 'restarts' || serverCount > 1;
         this.gracePeriodMs = needsGracePeriod || this.random.chance(0.5) ? MAX_TTL_MS : 0;
         this.limits = this.random.pick([[1], [1, Infinity], serverCount === 1 ? [3] : [1]]);
-        this.servers = Array.from({ length: serverCount }, (_, index) =>
-            this.#createServer(`server${index}`, serverCount === 1 ? 0 : this.random.between(-5, 5)),
+        this.servers = Array.from(
+            { length: serverCount },
+            (_, index) =>
+                new FakeServer(this.time, `server${index}`, serverCount === 1 ? 0 : this.random.between(-5, 5)),
         );
     }
 
@@ -83,12 +86,13 @@ export class Simulator {
         this.restartCount += 1;
         server.machine.isOffline = true;
         for (const socket of this.#sockets.filter((candidate) => candidate.server === server)) {
-            socket.destroy(new Error('read ECONNRESET'));
+            socket.reset();
             // Requests in flight do not reach the new process.
             socket.isBlackholed = true;
         }
         const start = (): void => {
             server.redis.restart(snapshot);
+            this.observer?.onDataReplaced(server);
             server.machine.isOffline = false;
         };
         this.time.after(downtimeMs, start, null);
@@ -112,7 +116,7 @@ export class Simulator {
         for (const socket of this.#socketsOf(machine)) {
             const outcome = this.random.pick(['blackholed', 'reset', 'unaffected']);
             if (outcome === 'blackholed') socket.isBlackholed = true;
-            if (outcome === 'reset') socket.destroy(new Error('read ECONNRESET'));
+            if (outcome === 'reset') socket.reset();
         }
         machine.isOffline = this.random.chance(0.5);
         this.time.after(this.random.between(10, 3000), () => (machine.isOffline = false), null);
@@ -123,11 +127,6 @@ export class Simulator {
         const latency = 0.1 + this.random.next();
         const isSpike = this.faultLevel === 'severe' && messagesAhead < 3 && this.random.chance(0.04);
         return isSpike ? latency * this.random.pick([10, 100, 1000]) : latency;
-    }
-
-    #createServer(name: string, clockSkewMs: number): FakeServer {
-        const redis = new FakeRedis(() => Math.floor((this.time.now + clockSkewMs) * 1000));
-        return { machine: new Machine(name), redis, dropsNextRelease: false, orphanedAcquires: [] };
     }
 
     #connect({ host }: net.TcpNetConnectOpts): FakeSocket {

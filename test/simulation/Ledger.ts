@@ -1,0 +1,127 @@
+import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
+import { SHARED_VALUE } from '../../src/store/scripts';
+import type { FakeServer, ScriptCall, ServerObserver } from './FakeServer';
+import type { Machine, VirtualTime } from './VirtualTime';
+
+/** An uninterrupted period during which a server had a key held or reserved under one holder id. In true time. */
+export interface Tenure {
+    readonly holderId: string;
+    readonly startedAt: number;
+    /** The expiry, while the tenure lasts. */
+    endsAt: number;
+    /** Whether a release for this holder id found the key. */
+    wasReleased: boolean;
+    /** Whether the server lost the key, or an extension of it. */
+    wasLost: boolean;
+}
+
+/** What has happened on one server. */
+class ServerRecord {
+    /** By key, oldest first. */
+    readonly tenures = new Map<string, Tenure[]>();
+    /** Holder ids that the server may have although their clients have done everything to remove them. */
+    readonly strays = new Set<string>();
+    /** When it last ran a script for each machine, and when the newest connection that sent one was opened. */
+    readonly clients = new Map<Machine | null, { readonly servedAt: number; readonly connectedAt: number }>();
+}
+
+/** The truth with which the clients' claims are compared: who had which key on which server, and when. */
+export class Ledger implements ServerObserver {
+    /** Calls that a broken connection delivered after a call from its successor. No client can order these. */
+    readonly overtakenCalls: ScriptCall[] = [];
+    readonly #time: VirtualTime;
+    readonly #records = new Map<FakeServer, ServerRecord>();
+
+    constructor(time: VirtualTime) {
+        this.#time = time;
+    }
+
+    tenures(server: FakeServer, key: string): readonly Tenure[] {
+        return this.#recordOf(server).tenures.get(key) ?? [];
+    }
+
+    isStray(server: FakeServer, holderId: string): boolean {
+        return this.#recordOf(server).strays.has(holderId);
+    }
+
+    /** The servers that have run a script for the machine since that time. */
+    serversOf(machine: Machine | null, since: number): FakeServer[] {
+        const hasServed = ({ clients }: ServerRecord): boolean => (clients.get(machine)?.servedAt ?? 0) >= since;
+        return [...this.#records].filter(([, record]) => hasServed(record)).map(([server]) => server);
+    }
+
+    onScript(call: ScriptCall): void {
+        const { args, key, script, socket } = call;
+        const { clients, strays } = this.#recordOf(socket.server);
+        const connectedAt = Math.max(socket.openedAt, clients.get(socket.machine)?.connectedAt ?? 0);
+        clients.set(socket.machine, { servedAt: this.#time.now, connectedAt });
+        if (script === 'RELEASE') {
+            // As for the script, a key in its last millisecond is no longer held.
+            const isHeld = ({ endsAt, holderId }: Tenure): boolean =>
+                holderId === args[0] && endsAt > this.#time.now + 1;
+            for (const tenure of this.tenures(socket.server, key).filter(isHeld)) tenure.wasReleased = true;
+        } else if (socket.destroyed && socket.openedAt < connectedAt) {
+            this.overtakenCalls.push(call);
+            // The other arguments do no harm among the holder ids.
+            for (const arg of args) strays.add(arg);
+        }
+        this.update(socket.server, key);
+    }
+
+    onDataReplaced(server: FakeServer): void {
+        const { strays, tenures } = this.#recordOf(server);
+        for (const key of tenures.keys()) {
+            const restored = this.#readHolders(server, key);
+            for (const tenure of this.#currentTenures(server, key)) {
+                tenure.wasLost ||= (restored.get(tenure.holderId) ?? 0) < tenure.endsAt;
+                restored.delete(tenure.holderId);
+            }
+            // Old data brings back holders and waiters whose releases have already been confirmed.
+            const waiters = server.redis.call('zrange', scriptKeysFor(key)[1], '0', '-1') as string[];
+            for (const holderId of [...restored.keys(), ...waiters]) strays.add(holderId);
+            this.update(server, key);
+        }
+    }
+
+    /** Must be called after a command that is not one of the lock's scripts has written the key. */
+    update(server: FakeServer, key: string): void {
+        const { now } = this.#time;
+        const expiries = this.#readHolders(server, key);
+        for (const tenure of this.#currentTenures(server, key)) {
+            tenure.endsAt = expiries.get(tenure.holderId) ?? now;
+            expiries.delete(tenure.holderId);
+        }
+        const { tenures } = this.#recordOf(server);
+        const history = tenures.get(key) ?? [];
+        tenures.set(key, history);
+        for (const [holderId, endsAt] of expiries) {
+            history.push({ holderId, startedAt: now, endsAt, wasReleased: false, wasLost: false });
+        }
+    }
+
+    #currentTenures(server: FakeServer, key: string): Tenure[] {
+        return this.tenures(server, key).filter(({ endsAt }) => endsAt > this.#time.now);
+    }
+
+    /** Returns the holder ids that hold or have reserved the key, with their expiry times. */
+    #readHolders({ machine, redis }: FakeServer, key: string): Map<string, number> {
+        const expiries = new Map<string, number>();
+        const value = redis.call('get', key);
+        if (typeof value !== 'string') return expiries;
+        // A key still exists during the millisecond in which its TTL is 0.
+        const keyExpiry = Math.floor(this.#time.now) + Number(redis.call('pttl', key)) + 1;
+        if (value !== SHARED_VALUE) return expiries.set(value, keyExpiry);
+        const [, , holdersKey] = scriptKeysFor(key);
+        for (const holderId of redis.call('zrange', holdersKey, '0', '-1') as string[]) {
+            const expiry = Number(redis.call('zscore', holdersKey, holderId)) - machine.clockSkewMs + 1;
+            if (expiry > this.#time.now) expiries.set(holderId, Math.min(expiry, keyExpiry));
+        }
+        return expiries;
+    }
+
+    #recordOf(server: FakeServer): ServerRecord {
+        const record = this.#records.get(server) ?? new ServerRecord();
+        this.#records.set(server, record);
+        return record;
+    }
+}

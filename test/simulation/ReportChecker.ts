@@ -1,0 +1,209 @@
+import { isLockError } from '../../src/index';
+import type { Lease } from '../../src/index';
+import type { FakeServer } from './FakeServer';
+import type { Ledger, Tenure } from './Ledger';
+import type { Simulator } from './Simulator';
+import type { Machine } from './VirtualTime';
+
+/** One call's interest in its keys, from its start until it has failed or released them. */
+export interface Claim {
+    readonly machine: Machine | null;
+    readonly keys: readonly string[];
+    readonly owner: string | undefined;
+    readonly isResumption: boolean;
+    readonly requestedAt: number;
+    /** Infinity while the claim lasts. */
+    endedAt: number;
+}
+
+/** The deadline of a valid lease on both clocks of its machine, as of the last check. */
+interface Deadline {
+    readonly machine: Machine | null;
+    monotonic: number;
+    wallClock: number;
+}
+
+/** The wall clock and the expiry times of Redis count whole milliseconds. */
+const ROUNDING_MS = 1;
+
+/**
+ * Checks that what the lock tells its callers is true, by comparing it with the ledger:
+ *
+ * - A valid lease's keys have been in Redis under its id since their grant, and stay there until its deadline.
+ * - A lease ends before its deadline, or its release reports a loss, only if Redis no longer had one of its keys.
+ * - A call reports contention only if another caller held or had reserved one of its keys.
+ */
+export class ReportChecker {
+    readonly claims: Claim[] = [];
+    readonly #simulator: Simulator;
+    readonly #ledger: Ledger;
+    readonly #reportViolation: (message: string) => void;
+    readonly #validLeases = new Map<Lease, Deadline>();
+    /** Holder ids that `forceRelease` or `resume` may have removed without telling their leases. */
+    readonly #dispossessed = new Set<string>();
+    /** Until when a holder id rightly stays in Redis, although the call that acquired it may have ended. */
+    readonly #neededUntil = new Map<string, number>();
+
+    constructor(simulator: Simulator, ledger: Ledger, reportViolation: (message: string) => void) {
+        this.#simulator = simulator;
+        this.#ledger = ledger;
+        this.#reportViolation = reportViolation;
+    }
+
+    /** Runs a call of the current machine, including its critical section and release, under a new claim. */
+    async withClaim<T>(terms: Omit<Claim, 'machine' | 'endedAt'>, call: (claim: Claim) => Promise<T>): Promise<T> {
+        const { time } = this.#simulator;
+        const claim = { ...terms, machine: time.machine, endedAt: Infinity };
+        this.claims.push(claim);
+        try {
+            return await call(claim);
+        } finally {
+            claim.endedAt = time.now;
+        }
+    }
+
+    /** Checks a lease that the current machine has just received, and keeps checking it while it is valid. */
+    watch(lease: Lease, minHoldTime = 0): void {
+        const deadline = { machine: this.#simulator.time.machine, monotonic: 0, wallClock: 0 };
+        this.#validLeases.set(lease, deadline);
+        this.#checkLease(lease, deadline);
+        // The retention counts from the delivery of the release, which can be arbitrarily late.
+        if (minHoldTime > 0) this.#neededUntil.set(lease.holderId, Infinity);
+    }
+
+    /** A nested call can keep the lock of its context after that lease has been released. */
+    async keepInUse(outer: Lease, nestedCall: Promise<void>): Promise<void> {
+        const isRetained = this.#neededUntil.has(outer.holderId);
+        this.#neededUntil.set(outer.holderId, Infinity);
+        try {
+            await nestedCall;
+        } finally {
+            if (!isRetained) this.#neededUntil.set(outer.holderId, this.#simulator.time.now);
+        }
+    }
+
+    /** Announces that `forceRelease` or `resume` is about to take the lock from this holder. */
+    dispossess(holderId: string): void {
+        this.#dispossessed.add(holderId);
+    }
+
+    checkLeases(): void {
+        for (const [lease, deadline] of this.#validLeases) {
+            if (deadline.machine?.isDead) this.#validLeases.delete(lease);
+            else this.#simulator.time.runOn(deadline.machine, () => this.#checkLease(lease, deadline));
+        }
+    }
+
+    /** The lock has reported the loss of a lease whose deadline had not passed. */
+    checkLoss(lease: Lease): void {
+        if (this.#dispossessed.has(lease.holderId)) return;
+        const wasKept = (server: FakeServer, key: string): boolean => {
+            const tenure = this.#tenureOf(lease, server, key);
+            if (tenure === undefined || this.#isForfeit(lease, server, key)) return false;
+            return tenure.wasReleased || tenure.endsAt > this.#simulator.time.now + ROUNDING_MS;
+        };
+        if (lease.keys.every((key) => this.#holdsOnMajority((server) => wasKept(server, key)))) {
+            this.#reportViolation(`lock ${lease.keys.join()} was reported as lost, but Redis had kept it`);
+        }
+    }
+
+    /** A call has reported that another caller has the lock. */
+    checkContention(claim: Claim): void {
+        if (!this.#hadRival(claim)) {
+            this.#reportViolation(`lock ${claim.keys.join()} was reported as taken, but no other caller had it`);
+        }
+    }
+
+    /** `resume` has returned null for a lock that no caller has resumed. */
+    checkRefusedResume(claim: Claim, original: Lease): void {
+        const isStillHeld = (server: FakeServer): boolean => {
+            const tenures = this.#ledger
+                .tenures(server, original.key)
+                .filter(({ holderId }) => ownerOf(holderId) === claim.owner);
+            const hasLostData = tenures.some(({ wasLost }) => wasLost);
+            return !hasLostData && tenures.some(({ endsAt }) => endsAt > this.#simulator.time.now + ROUNDING_MS);
+        };
+        const servers = this.#ledger.serversOf(claim.machine, claim.requestedAt);
+        if (servers.every(isStillHeld) && !this.#hadRival(claim, original.holderId)) {
+            this.#reportViolation(`lock ${original.key} could not be resumed, although its owner still had it`);
+        }
+    }
+
+    #checkLease(lease: Lease, deadline: Deadline): void {
+        const remaining = lease.remaining();
+        if (remaining === 0) {
+            this.#validLeases.delete(lease);
+            const untilDeadline = Math.min(deadline.monotonic - performance.now(), deadline.wallClock - Date.now());
+            if (untilDeadline > ROUNDING_MS && isLockError(lease.signal.reason, 'LOCK_LOST')) this.checkLoss(lease);
+            return;
+        }
+        deadline.monotonic = performance.now() + remaining;
+        deadline.wallClock = Date.now() + remaining;
+        if (this.#dispossessed.has(lease.holderId)) return;
+        const validUntil = this.#simulator.time.now + remaining / (deadline.machine?.clockRate ?? 1);
+        for (const key of lease.keys) {
+            const isCovered = (server: FakeServer): boolean =>
+                (this.#tenureOf(lease, server, key)?.endsAt ?? 0) >= validUntil || this.#isForfeit(lease, server, key);
+            if (!this.#holdsOnMajority(isCovered)) {
+                this.#reportViolation(`a lease on lock ${key} is valid for longer than Redis keeps its key`);
+            }
+        }
+    }
+
+    /** The tenure that began with the grant. A later one would mean that others could have had the key in between. */
+    #tenureOf(lease: Lease, server: FakeServer, key: string): Tenure | undefined {
+        // Redlock nodes grant at different times, and a renewal can regain a node.
+        const grantedAt = this.#simulator.servers.length > 1 ? Infinity : lease.fencingTokenFor(key) / 1000;
+        return this.#ledger
+            .tenures(server, key)
+            .findLast(({ holderId, startedAt }) => holderId === lease.holderId && startedAt <= grantedAt + 0.001);
+    }
+
+    /** Whether the server has lost the lease's key in a way that the configuration does not claim to prevent. */
+    #isForfeit(lease: Lease, server: FakeServer, key: string): boolean {
+        return this.#ledger
+            .tenures(server, key)
+            .some(({ holderId, wasLost }) => holderId === lease.holderId && wasLost);
+    }
+
+    #holdsOnMajority(predicate: (server: FakeServer) => boolean): boolean {
+        const { servers } = this.#simulator;
+        return servers.filter(predicate).length > servers.length / 2;
+    }
+
+    /** Whether a server that the call reached had one of its keys for another caller, at any time during the call. */
+    #hadRival(claim: Claim, ignoredHolderId?: string): boolean {
+        const isRival = (server: FakeServer, key: string, tenure: Tenure): boolean => {
+            const { endsAt, holderId } = tenure;
+            if (endsAt < claim.requestedAt || holderId === ignoredHolderId) return false;
+            // A holder id starts with the host name.
+            if (!holderId.startsWith(`${claim.machine?.name}:`)) return true;
+            if ((this.#neededUntil.get(holderId) ?? 0) > claim.requestedAt) return true;
+            if (this.#ledger.isStray(server, holderId)) return true;
+            return this.claims.some((other) => other !== claim && mayNeed(other, key, tenure, claim));
+        };
+        return this.#ledger
+            .serversOf(claim.machine, claim.requestedAt)
+            .some((server) =>
+                claim.keys.some((key) =>
+                    this.#ledger.tenures(server, key).some((tenure) => isRival(server, key, tenure)),
+                ),
+            );
+    }
+}
+
+function ownerOf(holderId: string): string | undefined {
+    return holderId.split(';owner=')[1];
+}
+
+/**
+ * Whether a tenure may belong to another call of the same client, and that call still needed it when `refused` started.
+ * The holder id of a call is unknown until it has a lease, so this goes by what the two have in common.
+ */
+function mayNeed(other: Claim, key: string, { holderId, startedAt }: Tenure, refused: Claim): boolean {
+    const { endedAt, isResumption, keys, machine, owner, requestedAt } = other;
+    if (machine !== refused.machine || !keys.includes(key) || requestedAt > startedAt) return false;
+    if (ownerOf(holderId) !== owner || holderId.includes(';resumed') !== isResumption) return false;
+    // Closing a client abandons the releases that it has not delivered.
+    return endedAt > refused.requestedAt || (machine?.closedAt ?? 0) >= requestedAt;
+}
