@@ -3,12 +3,16 @@ import type { AcquireOptions, Lease, LockContext, RedisLock } from '../../src/in
 import type { InvariantChecker } from './InvariantChecker';
 import type { Claim } from './ReportChecker';
 import { MAX_TTL_MS } from './Simulator';
-import type { Simulator } from './Simulator';
+import type { Simulator, Workload } from './Simulator';
 import type { Machine } from './VirtualTime';
 
 export const KEYS = ['a', 'b'];
 const TTLS_MS = [200, 500, MAX_TTL_MS];
-const METHODS = ['acquire', 'tryAcquire', 'withLock', 'withLock', 'campaign', 'resume', 'ILock', 'ILock'] as const;
+const OPERATIONS = ['acquire', 'tryAcquire', 'withLock', 'withLock', 'campaign', 'resume', 'ILock', 'ILock'] as const;
+/** The share of calls that request all keys, among those that can. */
+const MULTI_KEY_SHARE: Record<Workload, number> = { mixed: 0.2, singleKey: 0, multiKey: 0.6, jobs: 0, privateKeys: 0 };
+/** How often a worker tries to resume its lock while the calls fail. */
+const MAX_RESUME_ATTEMPTS = 30;
 const NESTED_METHODS = ['acquire', 'tryAcquire', 'withLock'] as const;
 /** The errors that a call may end with when faults are injected. */
 const FAULT_CODES = new Set(['CLOSED', 'CONNECTION_FAILED', 'LOCK_LOST', 'NO_QUORUM']);
@@ -76,12 +80,13 @@ export class Caller {
     }
 
     async #runOperation(): Promise<void> {
-        const { limits, random, servers, time } = this.#simulator;
+        const { limits, random, time } = this.#simulator;
         await this.#lock.open(null);
-        const method = random.pick(METHODS.filter((name) => name !== 'resume' || servers.length === 1));
+        const method = this.#randomOperation();
         const request = this.#randomRequest(random.pick(limits));
         time.trace(time.machine?.name, method, request.keys, JSON.stringify(request.options));
         if (method === 'campaign') return this.#withClaim(request, () => this.#campaign(request));
+        if (method === 'reuse') return this.#reusePrivateKey(request.limit);
         if (method === 'resume') return this.#handOver();
         if (method === 'ILock') {
             const plainRequest = { ...request, keys: random.pick(KEYS), options: { timeout: request.options.timeout } };
@@ -90,8 +95,16 @@ export class Caller {
         return this.#callWith(method, null, request, (lease) => this.#criticalSection(lease, request));
     }
 
+    #randomOperation(): (typeof OPERATIONS)[number] | 'reuse' {
+        const { random, servers, workload } = this.#simulator;
+        const canResume = servers.length === 1;
+        if (workload === 'privateKeys' && random.chance(0.7)) return 'reuse';
+        if (workload === 'jobs' && canResume && random.chance(0.6)) return 'resume';
+        return random.pick(OPERATIONS.filter((name) => name !== 'resume' || canResume));
+    }
+
     #randomRequest(limit: number): Request {
-        const { faultLevel, random, time } = this.#simulator;
+        const { faultLevel, random, time, workload } = this.#simulator;
         const controller = new AbortController();
         if (random.chance(0.1)) time.after(random.between(0, 2000), () => controller.abort());
         const options = {
@@ -103,7 +116,7 @@ export class Caller {
             owner: random.pick([undefined, 'owner']),
             signal: controller.signal,
         };
-        const keys = faultLevel === 'severe' && random.chance(0.2) ? KEYS : random.pick(KEYS);
+        const keys = random.chance(MULTI_KEY_SHARE[workload]) ? KEYS : random.pick(KEYS);
         return { keys, limit, options, requestedAt: time.now };
     }
 
@@ -177,6 +190,26 @@ export class Caller {
         await election.done;
     }
 
+    /** Locks a key that no other caller uses, twice in a row. Only the caller's own earlier calls can be in its way. */
+    async #reusePrivateKey(limit: number): Promise<void> {
+        const { random, time } = this.#simulator;
+        const keys = `private${random.next()}`;
+        const tryOnce = (): Promise<void> => {
+            const request = { keys, limit, options: limitOptions(limit), requestedAt: time.now };
+            return this.#callWith('tryAcquire', null, request, async (lease) => {
+                const section = this.#beginSection(lease, request);
+                await time.sleep(random.between(0, 200));
+                section.finish();
+            });
+        };
+        for (let round = 0; round < 2; round += 1) {
+            while (!(await this.#completes(tryOnce()))) {
+                if (!this.#lock.isOpen()) return;
+                await time.sleep(100);
+            }
+        }
+    }
+
     /** Takes a lock for a job, and delivers that job twice. At most one delivery may resume the lock. */
     #handOver(): Promise<void> {
         const { random, time } = this.#simulator;
@@ -229,14 +262,23 @@ export class Caller {
         while (deliveries.some((isPending) => isPending())) await time.sleep(100);
     }
 
-    /** Starts a job on a random machine, and returns a function that tells whether it is still running. */
+    /**
+     * Starts a job on a random machine, which retries it after an error.
+     * @returns a function that tells whether it is still running
+     */
     #deliver(job: (lock: RedisLock) => Promise<void>): () => boolean {
         const { random, time } = this.#simulator;
         const openPeers = [...this.#peers].filter(([, lock]) => lock.isOpen());
         if (openPeers.length === 0) return () => false;
         const [machine, lock] = random.pick(openPeers);
         let isDone = false;
-        const start = (): void => void this.#completes(job(lock)).then(() => (isDone = true));
+        const work = async (): Promise<void> => {
+            for (let attempt = 0; attempt < MAX_RESUME_ATTEMPTS && lock.isOpen(); attempt += 1) {
+                if (await this.#completes(job(lock))) return;
+                await time.sleep(random.pick([1, 100]));
+            }
+        };
+        const start = (): void => void work().then(() => (isDone = true));
         time.after(random.pick([0, random.between(0, 100)]), start, machine);
         return () => !isDone && !machine.isDead;
     }

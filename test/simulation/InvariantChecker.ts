@@ -3,6 +3,8 @@ import type { Lease } from '../../src/index';
 import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
 import { Ledger } from './Ledger';
 import { ReportChecker } from './ReportChecker';
+import type { Claim } from './ReportChecker';
+import { MAX_TTL_MS } from './Simulator';
 import type { FaultLevel, Simulator } from './Simulator';
 import type { Machine } from './VirtualTime';
 
@@ -94,13 +96,14 @@ export class InvariantChecker {
         if (!this.#isRevoked(grant)) {
             const earlierHolds = this.#holds.filter((hold) => hold.key === key);
             this.#checkSuccession(grant, fencingToken, earlierHolds);
-            this.#checkLiveness(grant, earlierHolds);
+            this.#checkLiveness(grant);
             this.#checkFairness(grant, fencingToken, earlierHolds);
         }
         const hold = { ...grant, machine: time.machine, endedAt: Infinity };
         this.#holds.push(hold);
+        const receivedAt = time.now;
         return () => {
-            hold.endedAt = Math.max(time.now, fencingToken / 1000 + minHoldTime * 1.02);
+            hold.endedAt = Math.max(time.now, receivedAt + minHoldTime * 1.02);
             this.#checkNotLost(hold);
             time.at(hold.endedAt + RELEASE_BOUND_MS, () => this.#checkReleased(hold), null);
         };
@@ -149,19 +152,27 @@ export class InvariantChecker {
         }
     }
 
-    #checkLiveness({ key, requestedAt }: Grant, earlierHolds: readonly Hold[]): void {
+    #checkLiveness({ key, requestedAt }: Grant): void {
         const { faultLevel, time } = this.#simulator;
-        const endTimes = earlierHolds.map(({ endedAt, machine }) =>
-            endedAt === Infinity ? (machine?.crashedAt ?? Infinity) : endedAt,
+        const endOf = ({ endedAt, machine }: Hold | Claim): number => Math.min(endedAt, machine?.crashedAt ?? Infinity);
+        // A multi-key call keeps one key unused while it waits for another, so then all its keys count as one.
+        const multiKeyClaims = this.reports.claims.filter(
+            (claim) => claim.keys.length > 1 && claim.keys.includes(key) && endOf(claim) + MAX_TTL_MS > requestedAt,
         );
+        const linkedKeys = new Set([key, ...multiKeyClaims.flatMap(({ keys }) => keys)]);
+        const endTimes = [
+            ...this.#holds.filter((hold) => linkedKeys.has(hold.key)).map(endOf),
+            ...multiKeyClaims.map(endOf).filter((endedAt) => endedAt !== Infinity),
+        ];
         const idleSince = Math.max(requestedAt, this.#gracePeriod.endsAt, ...endTimes);
         if (time.now - idleSince > LIVENESS_BOUND_MS[faultLevel]) {
             this.reportViolation(`lock ${key} stayed unused while a caller was waiting`);
         }
     }
 
-    #checkFairness({ key, requestedAt }: Grant, grantedAtUs: number, earlierHolds: readonly Hold[]): void {
-        if (this.#simulator.faultLevel !== 'none') return;
+    #checkFairness({ key, lease, requestedAt }: Grant, grantedAtUs: number, earlierHolds: readonly Hold[]): void {
+        // A multi-key call queues for one key at a time, so later callers can overtake it on the others.
+        if (this.#simulator.faultLevel !== 'none' || (lease?.keys.length ?? 1) > 1) return;
         // A client subscribes before it first joins a queue, and shared holders claim a joint handoff in any order.
         const hasOvertaken = (hold: Hold): boolean =>
             hold.requestedAt > requestedAt + 50 && (hold.fencingToken ?? Infinity) < grantedAtUs - 11_000;

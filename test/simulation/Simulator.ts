@@ -20,11 +20,23 @@ export const MAX_TTL_MS = 3000;
  */
 export type FaultLevel = 'none' | 'mild' | 'restarts' | 'severe';
 
+/**
+ * What the callers of a simulation mostly do. A rare combination is likelier if some simulations concentrate on it.
+ *
+ * - `mixed`: every operation.
+ * - `singleKey`: no multi-key calls, which allows the strictest check of liveness.
+ * - `multiKey`: multi-key calls.
+ * - `jobs`: locks are handed to workers, which resume them.
+ * - `privateKeys`: keys that have only one user.
+ */
+export type Workload = 'mixed' | 'singleKey' | 'multiKey' | 'jobs' | 'privateKeys';
+
 /** The deterministic environment of the lock: time, randomness, machines, the network and Redis servers. */
 export class Simulator {
     readonly time = new VirtualTime();
     random = new Random(0);
     faultLevel: FaultLevel = 'none';
+    workload: Workload = 'mixed';
     /** One standalone server, or the nodes of a Redlock. */
     servers: FakeServer[] = [];
     /** The holder limits that callers choose from: 1 is exclusive, and Infinity is shared. */
@@ -52,6 +64,15 @@ export class Simulator {
     reset(seed: number): void {
         this.random = new Random(seed);
         this.faultLevel = this.random.pick(['none', 'mild', 'restarts', 'severe', 'severe']);
+        this.workload = this.random.pick([
+            'mixed',
+            'mixed',
+            'singleKey',
+            'singleKey',
+            'multiKey',
+            'jobs',
+            'privateKeys',
+        ]);
         this.#clockFault = this.random.chance(0.5) ? 'suspend' : 'step';
         this.time.reset();
         this.restartCount = 0;
