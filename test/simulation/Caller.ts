@@ -354,10 +354,10 @@ export class Caller {
     }
 
     async #reenterILock(outer: Lease, key: string, outerSection: Section): Promise<void> {
-        const { faultLevel, random, time } = this.#simulator;
+        const { faultLevel, isDisruptive, random, time } = this.#simulator;
         let isHeld = await this.#lock.tryAcquireLock(outer, key, MAX_TTL_MS);
         if (!isHeld) this.#checker.reportViolation('a reentrant tryAcquireLock failed');
-        outerSection.handles.push({ isHeld: () => isHeld && faultLevel !== 'severe' });
+        outerSection.handles.push({ isHeld: () => isHeld && !isDisruptive });
         // The nested hold keeps other callers waiting.
         await time.sleep(random.between(0, faultLevel === 'none' ? 200 : 1000));
         isHeld = false;
@@ -366,7 +366,7 @@ export class Caller {
 
     /** Uses the methods of the toolkit's `ILock` interface. */
     async #useILock({ options: { timeout }, requestedAt }: Request, claim: Claim): Promise<void> {
-        const { faultLevel, random, time } = this.#simulator;
+        const { isDisruptive, random, time } = this.#simulator;
         const [key = ''] = claim.keys;
         // Every operation has its own context object, but they all share one trace id.
         const ownContext = { get: (name: string) => (name === 'trace_id' ? 'request' : undefined) };
@@ -376,8 +376,8 @@ export class Caller {
             if (random.chance(0.5)) isAcquired = await this.#lock.tryAcquireLock(context, key, MAX_TTL_MS);
             else isAcquired = await this.#lock.acquireLock(context, key, MAX_TTL_MS, timeout).then(() => true);
             if (!isAcquired) return this.#checker.reports.checkContention(claim);
-            // Under severe faults the reply may be arbitrarily old, so the caller cannot rely on the lock.
-            const isHeld = (): boolean => faultLevel !== 'severe';
+            // If the reply can be arbitrarily old, the caller can only count the TTL from the start of its call.
+            const isHeld = (): boolean => !isDisruptive || time.now < requestedAt + MAX_TTL_MS;
             const finish = this.#checker.recordGrant({ key, limit: 1, requestedAt, isHeld });
             await time.sleep(random.between(0, 200));
             finish();

@@ -78,6 +78,12 @@ export class FakeSocket extends EventEmitter {
         this.destroy(new Error('read ECONNRESET'));
     }
 
+    /** Nothing that is sent in this direction from now on arrives before the delay has passed. */
+    delay(name: 'requests' | 'replies', delayMs: number): void {
+        const direction = name === 'requests' ? this.#requests : this.#replies;
+        direction.lastArrivalAt = Math.max(direction.lastArrivalAt, this.#time.now + delayMs);
+    }
+
     /** Lets the server detect that the connection is closed. */
     closeServerSide(): void {
         this.server.redis.unsubscribe(this.#onMessage);

@@ -33,7 +33,13 @@ interface Hold extends Grant {
  * How long a key may remain unused while a caller waits for it. A crashed process blocks it for one TTL, and for
  * another second with each reservation. After a grace period, the rounding of the uptime and the retry backoff add to the wait.
  */
-const LIVENESS_BOUND_MS: Record<FaultLevel, number> = { none: 200, mild: 6500, restarts: 3000, severe: Infinity };
+const LIVENESS_BOUND_MS: Record<FaultLevel, number> = {
+    none: 200,
+    mild: 6500,
+    restarts: 3000,
+    network: Infinity,
+    severe: Infinity,
+};
 
 /** The time within which a release takes effect, including its retries. */
 const RELEASE_BOUND_MS = 1500;
@@ -181,7 +187,7 @@ export class InvariantChecker {
 
     #checkNotLost(hold: Hold): void {
         const { autoRenew, key, lease } = hold;
-        if (this.#simulator.faultLevel === 'severe' || this.#isRevoked(hold) || wasClientStopped(hold)) return;
+        if (this.#simulator.isDisruptive || this.#isRevoked(hold) || wasClientStopped(hold)) return;
         // A lease must outlast the reconnect delay, which backs off to 1 s if the server restarts repeatedly.
         const minimumTtl = this.#simulator.restartCount > 1 ? 2000 : 500;
         if (lease === undefined || !autoRenew || lease.ttl < minimumTtl) return;
@@ -192,7 +198,7 @@ export class InvariantChecker {
     /** Catches a renewal that arrives after the release, and reclaims or extends the lock. */
     #checkReleased(hold: Hold): void {
         const { key, lease } = hold;
-        if (this.#simulator.faultLevel === 'severe' || lease === undefined || wasClientStopped(hold)) return;
+        if (this.#simulator.isDisruptive || lease === undefined || wasClientStopped(hold)) return;
         const [, , holdersKey] = scriptKeysFor(key);
         for (const { redis } of this.#simulator.servers) {
             const sharedExpiry = Number(redis.call('zscore', holdersKey, lease.holderId));

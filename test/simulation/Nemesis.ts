@@ -2,8 +2,9 @@ import type { RedisLock } from '../../src/index';
 import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
 import { KEYS } from './Caller';
 import type { Snapshot } from './FakeRedis';
-import type { FakeServer } from './FakeServer';
+import type { FakeServer, ScriptCall } from './FakeServer';
 import type { InvariantChecker } from './InvariantChecker';
+import type { Tenure } from './Ledger';
 import type { Simulator } from './Simulator';
 import type { Machine } from './VirtualTime';
 
@@ -57,7 +58,13 @@ export class Nemesis {
         if (faultLevel === 'mild') return this.#mildFaults;
         // There is no downtime, so that every renewing holder can reclaim its lock in time.
         if (faultLevel === 'restarts') return { restart: ({ server }) => this.#restart(server, 0) };
-        const faults = { ...this.#mildFaults, ...this.#severeFaults };
+        const networkFaults = { ...this.#networkFaults };
+        // Only the holder of a standalone server's lock can reclaim it.
+        if (servers.length === 1 && gracePeriodMs > 0 && this.#simulator.workload === 'multiKey') {
+            networkFaults['restartAfterLateGrant'] = ({ server }) => this.#restartAfterLateGrant(server);
+        }
+        if (faultLevel === 'network') return networkFaults;
+        const faults = { ...this.#mildFaults, ...networkFaults, ...this.#severeFaults };
         // Redlock assumes that a node keeps its keys for as long as it runs.
         if (servers.length === 1) faults['deleteKey'] = ({ key, server }) => this.#deleteKey(server, key);
         // Other libraries observe neither a grace period nor the Redlock algorithm.
@@ -77,11 +84,21 @@ export class Nemesis {
             this.#simulator.time.after(0, () => void this.#forceRelease(lock, key).catch(() => undefined), machine),
         dropRelease: ({ server }) => this.#dropNextRelease(server),
         flushScripts: ({ server }) => server.redis.call('script', 'flush'),
+        delayBriefly: ({ machine }) => this.#simulator.delay(machine, 'replies', 50),
+    };
+
+    readonly #networkFaults: Faults = {
+        delay: ({ machine }) =>
+            this.#simulator.delay(machine, this.#simulator.random.pick(['requests', 'replies']), 1500),
+        partition: ({ machine }) => this.#simulator.partition(machine),
+        cutOff: ({ machine }) => this.#simulator.cutOff(machine),
+        loseRequest: ({ server }) => server.beforeScript.add(this.#cutOffAt(['RELEASE', 'RELEASE', 'TRANSFER'])),
+        loseReply: ({ server }) =>
+            server.afterScript.add(this.#cutOffAt(['ACQUIRE', 'RELEASE', 'TRANSFER', 'TRANSFER'])),
     };
 
     readonly #severeFaults: Faults = {
         pause: ({ machine }) => this.#simulator.pause(machine),
-        partition: ({ machine }) => this.#simulator.partition(machine),
         disruptClock: ({ machine }) => this.#simulator.disruptClock(machine),
         pauseServer: ({ server }) => this.#simulator.pause(server.machine),
         restartServers: () => this.#restartServers(),
@@ -99,6 +116,40 @@ export class Nemesis {
         server.beforeScript.add(({ script, socket }) => {
             if (script === 'RELEASE') socket.reset();
             return script === 'RELEASE';
+        });
+    }
+
+    /** Returns an ambush that cuts off the next client that sends a script, which is chosen from the given ones. */
+    #cutOffAt(scripts: readonly string[]): (call: ScriptCall) => boolean {
+        const awaitedScript = this.#simulator.random.pick(scripts);
+        return ({ key, script, socket: { machine } }) => {
+            if (script !== awaitedScript || machine === null || isProbeKey(key)) return false;
+            this.#simulator.time.trace('fault strikes', machine.name, 'at', script, key);
+            this.#simulator.cutOff(machine);
+            return true;
+        };
+    }
+
+    /**
+     * Delays the grant of a further key to a multi-key call, which meanwhile renews only its earlier keys. Then the
+     * requests of its client stall until that key has expired and the server has restarted, which lets it reclaim both.
+     */
+    #restartAfterLateGrant(server: FakeServer): void {
+        const { random, time } = this.#simulator;
+        const { ledger } = this.#checker;
+        server.afterScript.add(({ args: [holderId], key, script, socket }, reply) => {
+            if (script !== 'ACQUIRE' || typeof reply !== 'number') return false;
+            // Keys that are requested together are granted within one round trip.
+            const hasWaited = (tenure: Tenure): boolean =>
+                tenure.holderId === holderId && tenure.startedAt < time.now - 5;
+            if (!KEYS.some((other) => other !== key && ledger.tenures(server, other).some(hasWaited))) return false;
+            time.trace('fault strikes', socket.machine?.name, 'at', script, key);
+            const ttl = Number(server.redis.call('pttl', key));
+            const delayMs = ttl * (0.3 + 0.3 * random.next());
+            socket.delay('replies', delayMs);
+            time.after(delayMs - 1, () => socket.delay('requests', ttl), null);
+            time.after(ttl + random.between(1, 10), () => this.#restart(server, 0), null);
+            return true;
         });
     }
 
@@ -163,4 +214,9 @@ export class Nemesis {
         if (redis.call('get', key) === token) redis.call('del', key);
         this.#checker.ledger.update(server, key);
     }
+}
+
+/** A client runs scripts on these keys to test a new connection. */
+function isProbeKey(key: string): boolean {
+    return key.startsWith('redis-lock:');
 }

@@ -93,13 +93,13 @@ export class Simulation {
     }
 
     #startMachine(): void {
-        const { gracePeriodMs, random, servers, time } = this.#simulator;
+        const { commandTimeoutMs, gracePeriodMs, random, servers, time } = this.#simulator;
         const machine = this.#simulator.createMachine();
         const lock = time.runOn(machine, () => new RedisLock());
         const hosts = servers.map((server, index) => [`connections.${index}.host`, server.machine.name]);
         lock.configure(
             new ConfigParams({
-                'options.command_timeout': 300,
+                'options.command_timeout': commandTimeoutMs,
                 'options.ttl': MAX_TTL_MS,
                 'options.grace_period': gracePeriodMs,
                 'options.topology': servers.length === 1 ? 'standalone' : 'redlock',

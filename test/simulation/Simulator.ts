@@ -16,9 +16,10 @@ export const MAX_TTL_MS = 3000;
  *
  * - `mild`: faults that never cost a live holder its lock. Safety and liveness are checked.
  * - `restarts`: a standalone server with a grace period loses its data. Safety and liveness are checked.
+ * - `network`: messages are delayed or lost, and clients are cut off for a moment. Only safety is checked.
  * - `severe`: any fault. Only safety is checked.
  */
-export type FaultLevel = 'none' | 'mild' | 'restarts' | 'severe';
+export type FaultLevel = 'none' | 'mild' | 'restarts' | 'network' | 'severe';
 
 /**
  * What the callers of a simulation mostly do. A rare combination is likelier if some simulations concentrate on it.
@@ -43,6 +44,8 @@ export class Simulator {
     limits: readonly number[] = [];
     /** `options.grace_period` of all clients. */
     gracePeriodMs = 0;
+    /** `options.command_timeout` of all clients. A reply that is delayed for longer is lost. */
+    commandTimeoutMs = 0;
     restartCount = 0;
     readonly scriptNames = new Map<string, string>();
     observer: ServerObserver | undefined;
@@ -63,7 +66,7 @@ export class Simulator {
     /** Prepares the environment for the simulation with this seed. */
     reset(seed: number): void {
         this.random = new Random(seed);
-        this.faultLevel = this.random.pick(['none', 'mild', 'restarts', 'severe', 'severe']);
+        this.faultLevel = this.random.pick(['none', 'mild', 'restarts', 'network', 'network', 'severe', 'severe']);
         this.workload = this.random.pick([
             'mixed',
             'mixed',
@@ -81,12 +84,18 @@ export class Simulator {
         const serverCount = this.faultLevel === 'restarts' ? 1 : this.random.pick([1, 1, 1, 1, 3, 5]);
         const needsGracePeriod = this.faultLevel === 'restarts' || serverCount > 1;
         this.gracePeriodMs = needsGracePeriod || this.random.chance(0.5) ? MAX_TTL_MS : 0;
+        this.commandTimeoutMs = this.faultLevel === 'network' ? this.random.pick([300, 3000]) : 300;
         this.limits = this.random.pick([[1], [1, Infinity], serverCount === 1 ? [3] : [1]]);
         this.servers = Array.from(
             { length: serverCount },
             (_, index) =>
                 new FakeServer(this.time, `server${index}`, serverCount === 1 ? 0 : this.random.between(-5, 5)),
         );
+    }
+
+    /** Whether the faults can keep a live client from Redis for so long that its leases expire. */
+    get isDisruptive(): boolean {
+        return this.faultLevel === 'network' || this.faultLevel === 'severe';
     }
 
     createMachine(): Machine {
@@ -139,8 +148,18 @@ export class Simulator {
             if (outcome === 'blackholed') socket.isBlackholed = true;
             if (outcome === 'reset') socket.reset();
         }
-        machine.isOffline = this.random.chance(0.5);
-        this.time.after(this.random.between(10, 3000), () => (machine.isOffline = false), null);
+        if (this.random.chance(0.5)) this.#refuseConnections(machine, this.random.between(10, 3000));
+    }
+
+    /** Resets all connections of a machine, and refuses new ones for a while. */
+    cutOff(machine: Machine): void {
+        for (const socket of this.#socketsOf(machine)) socket.reset();
+        this.#refuseConnections(machine, this.random.between(50, 2000));
+    }
+
+    /** Holds up one direction of all connections of a machine, as the retransmission of a lost packet does. */
+    delay(machine: Machine, direction: 'requests' | 'replies', maxDelayMs: number): void {
+        for (const socket of this.#socketsOf(machine)) socket.delay(direction, this.random.between(0, maxDelayMs));
     }
 
     /** A burst of messages shares a few packets, so only its first messages can meet a latency spike. */
@@ -148,6 +167,11 @@ export class Simulator {
         const latency = 0.1 + this.random.next();
         const isSpike = this.faultLevel === 'severe' && messagesAhead < 3 && this.random.chance(0.04);
         return isSpike ? latency * this.random.pick([10, 100, 1000]) : latency;
+    }
+
+    #refuseConnections(machine: Machine, durationMs: number): void {
+        machine.isOffline = true;
+        this.time.after(durationMs, () => (machine.isOffline = false), null);
     }
 
     #connect({ host }: net.TcpNetConnectOpts): FakeSocket {
