@@ -229,7 +229,7 @@ export class Caller {
 
     async #deliverTwice(original: Lease, owner: string, request: Request): Promise<void> {
         const { faultLevel, random, time } = this.#simulator;
-        const { ledger, reports } = this.#checker;
+        const { reports } = this.#checker;
         const { key } = original;
         const section = this.#beginSection(original, request);
         // From here on, the jobs are responsible for the lock.
@@ -244,11 +244,7 @@ export class Caller {
                     return;
                 }
                 resumeCount += 1;
-                // A known limitation: a delayed request of an abandoned attempt creates a second grant with the same owner.
-                const hasSecondGrant = ledger.overtakenCalls.some(
-                    ({ args, script }) => script === 'ACQUIRE' && args[0]?.endsWith(owner),
-                );
-                if (resumeCount > 1 && !hasSecondGrant) this.#checker.reportViolation(`lock ${key} was resumed twice`);
+                if (resumeCount > 1) reports.checkSecondResume(key, owner);
                 await this.#criticalSection(lease, { ...request, options: {} });
                 await this.#release(lease);
             });

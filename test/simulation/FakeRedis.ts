@@ -15,10 +15,20 @@ export type Snapshot = ReadonlyMap<string, Entry>;
 /** A new server is well past any grace period. */
 const INITIAL_UPTIME_MS = 3_600_000;
 
+const WRITE_COMMANDS = new Set(['del', 'pexpire', 'set', 'zadd', 'zrem', 'zremrangebyscore']);
+
 /** An in-memory Redis with an injected clock. It supports ASCII strings and the commands that the lock uses. */
 export class FakeRedis {
+    /** A replica rejects writes. */
+    isReplica = false;
+    /** The replication offset, which every change of the data advances. */
+    offset = 0;
+    /** The fields of `INFO stats` that concern replication. */
+    stats = emptyStats();
+    /** Receives every published message, for the replica's subscribers. */
+    onPublish: ((channel: string, message: string) => void) | undefined;
     readonly #now: () => number;
-    readonly #entries = new Map<string, Entry>();
+    #entries = new Map<string, Entry>();
     readonly #scripts = new Map<string, string>();
     readonly #subscribers = new Map<Subscriber, string>();
     #startedAtMs: number;
@@ -31,7 +41,7 @@ export class FakeRedis {
 
     /** Copies the data, as an RDB snapshot does. */
     snapshot(): Snapshot {
-        return structuredClone(this.#entries);
+        return copy(this.#entries);
     }
 
     /** Resets the uptime and the script cache, and replaces the data with the snapshot. */
@@ -39,15 +49,25 @@ export class FakeRedis {
         this.#startedAtMs = this.#nowMs();
         this.#scripts.clear();
         this.#subscribers.clear();
-        this.#entries.clear();
-        for (const [key, entry] of structuredClone(snapshot)) this.#entries.set(key, entry);
+        this.stats = emptyStats();
+        this.load(snapshot);
+    }
+
+    /** Replaces the data. */
+    load(snapshot: Snapshot): void {
+        this.#entries = copy(snapshot);
     }
 
     /** Executes a command, and throws if Redis would reply with an error. */
     call(name: string, ...args: string[]): Reply {
         const command = this.#commands[name];
         if (command === undefined) throw new Error(`ERR unknown command '${name}'`);
-        return command(...args);
+        if (!WRITE_COMMANDS.has(name)) return command(...args);
+        if (this.isReplica) throw new Error("READONLY You can't write against a read only replica.");
+        const reply = command(...args);
+        // ZADD also replies with 0 if it has changed a score.
+        if (name === 'zadd' || (reply !== 0 && reply !== null)) this.offset += 1;
+        return reply;
     }
 
     subscribe(channel: string, subscriber: Subscriber): void {
@@ -64,8 +84,19 @@ export class FakeRedis {
             // The fraction forces double arithmetic, as in Redis. Fengari's 32-bit integers would overflow.
             return [`${Math.floor(now / 1e6)}.0`, String(now % 1e6)];
         },
-        // Redis subtracts two whole-second timestamps, so the result can be almost a second too high.
-        info: () => `uptime_in_seconds:${Math.floor(this.#nowMs() / 1000) - Math.floor(this.#startedAtMs / 1000)}`,
+        info: (section = '') => {
+            // Redis subtracts two whole-second timestamps, so the result can be almost a second too high.
+            const uptime = Math.floor(this.#nowMs() / 1000) - Math.floor(this.#startedAtMs / 1000);
+            const fields = section === 'stats' ? this.stats : { uptime_in_seconds: uptime };
+            return Object.entries(fields)
+                .map(([name, value]) => `${name}:${value}\r\n`)
+                .join('');
+        },
+        config: (subcommand = '') => {
+            if (subcommand !== 'resetstat') throw new Error(`ERR unknown subcommand '${subcommand}'`);
+            this.stats = emptyStats();
+            return 'OK';
+        },
         script: (subcommand = '', source = '') => {
             if (subcommand === 'flush') this.#scripts.clear();
             const sha = createHash('sha1').update(source).digest('hex');
@@ -82,6 +113,7 @@ export class FakeRedis {
         publish: (channel = '', message = '') => {
             const receivers = [...this.#subscribers].filter((subscriber) => subscriber[1] === channel);
             for (const [subscriber] of receivers) subscriber(channel, message);
+            this.onPublish?.(channel, message);
             return receivers.length;
         },
         flushall: () => {
@@ -160,4 +192,16 @@ export class FakeRedis {
     #membersByScore(key: string): [member: string, score: number][] {
         return [...this.#sortedSet(key)].sort((a, b) => a[1] - b[1] || (a[0] < b[0] ? -1 : 1));
     }
+}
+
+function emptyStats(): Record<'sync_full' | 'sync_partial_ok' | 'total_net_repl_input_bytes', number> {
+    return { sync_full: 0, sync_partial_ok: 0, total_net_repl_input_bytes: 0 };
+}
+
+function copy(entries: Snapshot): Map<string, Entry> {
+    const copyEntry = ({ expiresAt, value }: Entry): Entry => ({
+        expiresAt,
+        value: typeof value === 'string' ? value : new Map(value),
+    });
+    return new Map([...entries].map(([key, entry]) => [key, copyEntry(entry)]));
 }

@@ -1,6 +1,7 @@
 import { FakeRedis } from './FakeRedis';
 import type { FakeSocket } from './FakeSocket';
 import type { Reply } from './lua';
+import type { ReplicationLink } from './ReplicationLink';
 import { Machine } from './VirtualTime';
 import type { VirtualTime } from './VirtualTime';
 
@@ -19,6 +20,8 @@ export interface ServerObserver {
     onScript(call: ScriptCall): void;
     /** The data has changed behind the back of the lock's clients. */
     onDataReplaced(server: FakeServer): void;
+    /** The replica has become the primary, with the data that it had received. */
+    onFailover(deposed: FakeServer, promoted: FakeServer): void;
 }
 
 /** A fault that waits for a certain step of the protocol. Returns true if it has struck, which uses it up. */
@@ -39,6 +42,14 @@ export class Ambushes<Step extends unknown[]> {
     }
 }
 
+/** A WAIT command that blocks its connection. */
+interface Wait {
+    readonly replicas: number;
+    /** The replication offset of the connection's last write. */
+    readonly offset: number;
+    readonly reply: (reply: Reply | Error) => void;
+}
+
 /** A Redis server and its host. */
 export class FakeServer {
     readonly machine: Machine;
@@ -47,9 +58,44 @@ export class FakeServer {
     readonly beforeScript = new Ambushes<[call: ScriptCall]>();
     /** These strike when a script has run, before its reply is sent. */
     readonly afterScript = new Ambushes<[call: ScriptCall, reply: Reply]>();
+    /** The link to its replica, if it has ever had one. */
+    link: ReplicationLink | undefined;
+    readonly #time: VirtualTime;
+    readonly #waits = new Set<Wait>();
 
     constructor(time: VirtualTime, name: string, clockSkewMs: number) {
+        this.#time = time;
         this.machine = new Machine(name, 1, clockSkewMs);
         this.redis = new FakeRedis(() => Math.floor((time.now + clockSkewMs) * 1000));
+    }
+
+    /** Executes WAIT. */
+    wait(wait: Wait, timeoutMs: number): void {
+        if (this.redis.isReplica) return wait.reply(new Error('ERR WAIT cannot be used with replica instances.'));
+        this.#waits.add(wait);
+        this.#time.after(timeoutMs, () => this.#endWait(wait, this.#acknowledgements(wait)), null);
+        this.checkWaits();
+    }
+
+    /** Replies to the WAIT commands that enough replicas have acknowledged. */
+    checkWaits(): void {
+        for (const wait of this.#waits) {
+            if (this.#acknowledgements(wait) >= wait.replicas) this.#endWait(wait, this.#acknowledgements(wait));
+        }
+    }
+
+    /** Turns a primary into a replica. Its connections stay open. */
+    demote(): void {
+        this.redis.isReplica = true;
+        const error = new Error('UNBLOCKED force unblock from blocking operation, instance state changed');
+        for (const wait of this.#waits) this.#endWait(wait, error);
+    }
+
+    #acknowledgements({ offset }: Wait): number {
+        return (this.link?.acknowledgedOffset ?? -1) >= offset ? 1 : 0;
+    }
+
+    #endWait(wait: Wait, reply: Reply | Error): void {
+        if (this.#waits.delete(wait)) wait.reply(reply);
     }
 }

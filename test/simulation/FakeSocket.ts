@@ -33,6 +33,11 @@ export class FakeSocket extends EventEmitter {
     readonly #time: VirtualTime;
     readonly #requests: Direction = { inFlight: 0, lastArrivalAt: 0 };
     readonly #replies: Direction = { inFlight: 0, lastArrivalAt: 0 };
+    /** The commands that the server has received but not yet executed. */
+    readonly #backlog: string[][] = [];
+    #isBlockedByWait = false;
+    /** The server's replication offset after the last write on this connection. */
+    #writeOffset = 0;
 
     constructor(network: Network, server: FakeServer) {
         super();
@@ -98,14 +103,36 @@ export class FakeSocket extends EventEmitter {
     setTimeout(): void {}
 
     #serve(data: string): void {
-        if (this.isBlackholed) return;
         // A minimal RESP parser: no argument contains CRLF.
         for (const request of data.split(/\*\d+\r\n/).slice(1)) {
-            const [name = '', ...args] = request.split('\r\n').filter((_, index) => index % 2 === 1);
-            const call = this.#toScriptCall(args);
-            if (call !== undefined && this.server.beforeScript.spring(call)) return;
-            this.#send(call === undefined ? encode(this.#execute(name, args)) : this.#runScript(call, name, args));
+            this.#backlog.push(request.split('\r\n').filter((_, index) => index % 2 === 1));
         }
+        this.#executeBacklog();
+    }
+
+    #executeBacklog(): void {
+        while (!this.#isBlockedByWait && !this.isBlackholed && this.#backlog.length > 0) {
+            const [name = '', ...args] = this.#backlog.shift() ?? [];
+            const call = this.#toScriptCall(args);
+            if (name === 'wait') this.#wait(Number(args[0]), Number(args[1]));
+            else if (call === undefined) this.#send(encode(this.#execute(name, args)));
+            else if (this.server.beforeScript.spring(call)) this.#backlog.length = 0;
+            else this.#runScript(call, name, args);
+        }
+    }
+
+    #wait(replicas: number, timeoutMs: number): void {
+        const unblock = (): void => {
+            this.#isBlockedByWait = false;
+            this.#executeBacklog();
+        };
+        const reply = (result: Reply | Error): void => {
+            this.#time.trace(this.server.machine.name, 'WAIT', this.machine?.name, replicas, '→', result);
+            this.#send(encode(result));
+            this.#time.after(0, unblock, this.server.machine);
+        };
+        this.#isBlockedByWait = true;
+        this.server.wait({ replicas, offset: this.#writeOffset, reply }, timeoutMs);
     }
 
     /** Returns undefined unless the arguments are those of EVAL or EVALSHA with one of the lock's scripts. */
@@ -115,14 +142,18 @@ export class FakeSocket extends EventEmitter {
         return { socket: this, script, key: rest[0] ?? '', args: rest.slice(Number(keyCount)) };
     }
 
-    #runScript(call: ScriptCall, name: string, args: string[]): string {
+    #runScript(call: ScriptCall, name: string, args: string[]): void {
+        const { link, redis } = this.server;
+        const { offset } = redis;
         const reply = this.#execute(name, args);
+        if (redis.offset > offset) this.#writeOffset = redis.offset;
         this.#time.trace(this.server.machine.name, call.script, call.key, ...call.args, '→', reply);
         if (!(reply instanceof Error)) {
             this.#network.observer?.onScript(call);
             this.server.afterScript.spring(call, reply);
         }
-        return encode(reply);
+        link?.propagate();
+        this.#send(encode(reply));
     }
 
     #execute(name: string, args: string[]): Reply | Error {

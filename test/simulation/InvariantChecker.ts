@@ -38,6 +38,7 @@ const LIVENESS_BOUND_MS: Record<FaultLevel, number> = {
     mild: 6500,
     restarts: 3000,
     network: Infinity,
+    failover: Infinity,
     severe: Infinity,
 };
 

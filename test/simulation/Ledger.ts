@@ -17,12 +17,14 @@ export interface Tenure {
 
 /** What has happened on one server. */
 class ServerRecord {
-    /** By key, oldest first. */
-    readonly tenures = new Map<string, Tenure[]>();
-    /** Holder ids that the server may have although their clients have done everything to remove them. */
-    readonly strays = new Set<string>();
     /** When it last ran a script for each machine, and when the newest connection that sent one was opened. */
     readonly clients = new Map<Machine | null, { readonly servedAt: number; readonly connectedAt: number }>();
+
+    /** @param tenures by key, oldest first */
+    constructor(
+        readonly tenures = new Map<string, Tenure[]>(),
+        readonly strays = new Set<string>(),
+    ) {}
 }
 
 /** The truth with which the clients' claims are compared: who had which key on which server, and when. */
@@ -31,6 +33,8 @@ export class Ledger implements ServerObserver {
     readonly overtakenCalls: ScriptCall[] = [];
     readonly #time: VirtualTime;
     readonly #records = new Map<FakeServer, ServerRecord>();
+    #failover: { readonly deposed: FakeServer; readonly promoted: FakeServer } | undefined;
+    readonly #splitHolderIds = new Set<string>();
 
     constructor(time: VirtualTime) {
         this.#time = time;
@@ -40,8 +44,14 @@ export class Ledger implements ServerObserver {
         return this.#recordOf(server).tenures.get(key) ?? [];
     }
 
-    isStray(server: FakeServer, holderId: string): boolean {
-        return this.#recordOf(server).strays.has(holderId);
+    /** The holder ids that the server may have although their clients have done everything to remove them. */
+    strays(server: FakeServer): ReadonlySet<string> {
+        return this.#recordOf(server).strays;
+    }
+
+    /** Whether a deposed primary has changed or confirmed anything for this holder id, unknown to the new primary. */
+    isSplit(holderId: string): boolean {
+        return this.#splitHolderIds.has(holderId);
     }
 
     /** The servers that have run a script for the machine since that time. */
@@ -62,10 +72,23 @@ export class Ledger implements ServerObserver {
             for (const tenure of this.tenures(socket.server, key).filter(isHeld)) tenure.wasReleased = true;
         } else if (socket.destroyed && socket.openedAt < connectedAt) {
             this.overtakenCalls.push(call);
-            // The other arguments do no harm among the holder ids.
-            for (const arg of args) strays.add(arg);
+            for (const holderId of holderIdsOf(call)) strays.add(holderId);
         }
         this.update(socket.server, key);
+        if (socket.server !== this.#failover?.deposed || socket.server.redis.isReplica) return;
+        for (const holderId of holderIdsOf(call)) {
+            this.#splitHolderIds.add(holderId);
+            this.#recordOf(this.#failover.promoted).strays.add(holderId);
+        }
+        // A release can also grant the lock to a waiter.
+        for (const { holderId } of this.#currentTenures(socket.server, key)) this.#splitHolderIds.add(holderId);
+    }
+
+    onFailover(deposed: FakeServer, promoted: FakeServer): void {
+        this.#failover = { deposed, promoted };
+        const { strays, tenures } = this.#recordOf(deposed);
+        this.#records.set(promoted, new ServerRecord(structuredClone(tenures), new Set(strays)));
+        this.onDataReplaced(promoted);
     }
 
     onDataReplaced(server: FakeServer): void {
@@ -124,4 +147,8 @@ export class Ledger implements ServerObserver {
         this.#records.set(server, record);
         return record;
     }
+}
+
+function holderIdsOf({ args, script }: ScriptCall): readonly string[] {
+    return args.slice(0, script === 'TRANSFER' ? 2 : 1);
 }

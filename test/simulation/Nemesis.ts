@@ -5,6 +5,7 @@ import type { Snapshot } from './FakeRedis';
 import type { FakeServer, ScriptCall } from './FakeServer';
 import type { InvariantChecker } from './InvariantChecker';
 import type { Tenure } from './Ledger';
+import type { Reply } from './lua';
 import type { Simulator } from './Simulator';
 import type { Machine } from './VirtualTime';
 
@@ -53,6 +54,30 @@ export class Nemesis {
         inject(target);
     }
 
+    /** Schedules the only failover, since the guarantee does not cover a second one before the replica is back in sync. */
+    planFailover(windowMs: number): void {
+        const { random, servers, time } = this.#simulator;
+        const primary = random.pick(servers);
+        if (random.chance(0.5)) primary.redis.call('config', 'resetstat');
+        if (random.chance(0.5)) {
+            const failOverAt = random.between(10, windowMs);
+            time.after(
+                failOverAt - random.pick([0, random.between(0, 500)]),
+                () => primary.link?.delay(windowMs),
+                null,
+            );
+            time.after(failOverAt, () => this.#failOver(primary), null);
+            return;
+        }
+        // The worst moment: the replica misses a grant, and its client continues only after the failover.
+        primary.afterScript.add(({ script, socket }, reply) => {
+            if (!['ACQUIRE', 'TRANSFER'].includes(script) || !isGrant(reply) || random.chance(0.5)) return false;
+            socket.delay('replies', random.between(0, 50));
+            time.after(0, () => this.#failOver(primary), null);
+            return true;
+        });
+    }
+
     #applicableFaults(): Faults {
         const { faultLevel, gracePeriodMs, servers } = this.#simulator;
         if (faultLevel === 'mild') return this.#mildFaults;
@@ -64,6 +89,7 @@ export class Nemesis {
             networkFaults['restartAfterLateGrant'] = ({ server }) => this.#restartAfterLateGrant(server);
         }
         if (faultLevel === 'network') return networkFaults;
+        if (faultLevel === 'failover') return { ...this.#networkFaults, ...this.#replicationFaults };
         const faults = { ...this.#mildFaults, ...networkFaults, ...this.#severeFaults };
         // Redlock assumes that a node keeps its keys for as long as it runs.
         if (servers.length === 1) faults['deleteKey'] = ({ key, server }) => this.#deleteKey(server, key);
@@ -95,6 +121,11 @@ export class Nemesis {
         loseRequest: ({ server }) => server.beforeScript.add(this.#cutOffAt(['RELEASE', 'RELEASE', 'TRANSFER'])),
         loseReply: ({ server }) =>
             server.afterScript.add(this.#cutOffAt(['ACQUIRE', 'RELEASE', 'TRANSFER', 'TRANSFER'])),
+    };
+
+    readonly #replicationFaults: Faults = {
+        lagReplica: ({ server }) => server.link?.delay(this.#simulator.random.between(10, 1000)),
+        resetStats: ({ server }) => server.redis.call('config', 'resetstat'),
     };
 
     readonly #severeFaults: Faults = {
@@ -138,7 +169,7 @@ export class Nemesis {
         const { random, time } = this.#simulator;
         const { ledger } = this.#checker;
         server.afterScript.add(({ args: [holderId], key, script, socket }, reply) => {
-            if (script !== 'ACQUIRE' || typeof reply !== 'number') return false;
+            if (script !== 'ACQUIRE' || !isGrant(reply)) return false;
             // Keys that are requested together are granted within one round trip.
             const hasWaited = (tenure: Tenure): boolean =>
                 tenure.holderId === holderId && tenure.startedAt < time.now - 5;
@@ -151,6 +182,19 @@ export class Nemesis {
             time.after(ttl + random.between(1, 10), () => this.#restart(server, 0), null);
             return true;
         });
+    }
+
+    #failOver(primary: FakeServer): void {
+        const { random, replicas, time } = this.#simulator;
+        const hasCrashed = random.chance(0.3);
+        const demotionDelayMs = random.pick([0, random.between(1, 3000)]);
+        time.trace('fault failOver', hasCrashed ? 'after a crash' : 'with a split brain', 'for', demotionDelayMs, 'ms');
+        this.#simulator.failOver(primary, hasCrashed, demotionDelayMs);
+        if (replicas > 0) return;
+        // Without options.replicas, leases can overlap with those of the deposed primary for as long as it grants any.
+        if (hasCrashed) return this.#checker.revokeGrants();
+        this.#checker.beginRevocation();
+        time.after(demotionDelayMs, () => this.#checker.revokeGrants(), null);
     }
 
     #deleteKey(server: FakeServer, key: string): void {
@@ -214,6 +258,11 @@ export class Nemesis {
         if (redis.call('get', key) === token) redis.call('del', key);
         this.#checker.ledger.update(server, key);
     }
+}
+
+/** Whether the reply of ACQUIRE or TRANSFER is a fencing token. */
+function isGrant(reply: Reply): boolean {
+    return typeof reply === 'number' && reply > 0;
 }
 
 /** A client runs scripts on these keys to test a new connection. */

@@ -129,6 +129,20 @@ export class ReportChecker {
         }
     }
 
+    /** `resume` has succeeded for the second time with this owner. */
+    checkSecondResume(key: string, owner: string): void {
+        const { replicas, servers } = this.#simulator;
+        // A known limitation: a delayed request of an abandoned attempt creates a second grant with the same owner.
+        const hasSecondGrant = this.#ledger.overtakenCalls.some(
+            ({ args: [holderId = ''], script }) => script === 'ACQUIRE' && ownerOf(holderId) === owner,
+        );
+        const isForgotten = ({ holderId, wasLost }: Tenure): boolean =>
+            ownerOf(holderId) === owner && (wasLost || this.#ledger.isSplit(holderId));
+        const mayBeErased =
+            replicas === 0 && servers.some((server) => this.#ledger.tenures(server, key).some(isForgotten));
+        if (!hasSecondGrant && !mayBeErased) this.#reportViolation(`lock ${key} was resumed twice`);
+    }
+
     #checkLease(lease: Lease, deadline: Deadline): void {
         const remaining = lease.remaining();
         if (remaining === 0) {
@@ -161,6 +175,9 @@ export class ReportChecker {
 
     /** Whether the server has lost the lease's key in a way that the configuration does not claim to prevent. */
     #isForfeit(lease: Lease, server: FakeServer, key: string): boolean {
+        // The simulations with replicas have no other loss of data than the failover.
+        if (this.#simulator.replicas > 0) return false;
+        if (this.#ledger.isSplit(lease.holderId)) return true;
         return this.#ledger
             .tenures(server, key)
             .some(({ holderId, wasLost }) => holderId === lease.holderId && wasLost);
@@ -179,7 +196,7 @@ export class ReportChecker {
             // A holder id starts with the host name.
             if (!holderId.startsWith(`${claim.machine?.name}:`)) return true;
             if ((this.#neededUntil.get(holderId) ?? 0) > claim.requestedAt) return true;
-            if (this.#ledger.isStray(server, holderId)) return true;
+            if (this.#ledger.strays(server).has(holderId)) return true;
             return this.claims.some((other) => other !== claim && mayNeed(other, key, tenure, claim));
         };
         return this.#ledger

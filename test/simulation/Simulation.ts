@@ -58,6 +58,7 @@ export class Simulation {
         for (let count = faultLevel === 'none' ? 0 : random.between(1, 6); count > 0; count -= 1) {
             time.after(random.between(0, FAULT_WINDOW_MS), () => nemesis.injectFault(), null);
         }
+        if (faultLevel === 'failover') nemesis.planFailover(FAULT_WINDOW_MS);
         const faultsEndAt = time.now + (faultLevel === 'none' ? 0 : FAULT_WINDOW_MS);
         const isDone = (): boolean =>
             time.now > faultsEndAt && [...this.#activeCallers.values()].every(({ isDead }) => isDead);
@@ -93,17 +94,18 @@ export class Simulation {
     }
 
     #startMachine(): void {
-        const { commandTimeoutMs, gracePeriodMs, random, servers, time } = this.#simulator;
+        const { commandTimeoutMs, gracePeriodMs, hosts, random, replicas, time } = this.#simulator;
         const machine = this.#simulator.createMachine();
         const lock = time.runOn(machine, () => new RedisLock());
-        const hosts = servers.map((server, index) => [`connections.${index}.host`, server.machine.name]);
+        const connections = hosts.map((host, index) => [`connections.${index}.host`, host]);
         lock.configure(
             new ConfigParams({
                 'options.command_timeout': commandTimeoutMs,
                 'options.ttl': MAX_TTL_MS,
                 'options.grace_period': gracePeriodMs,
-                'options.topology': servers.length === 1 ? 'standalone' : 'redlock',
-                ...Object.fromEntries(hosts),
+                'options.replicas': replicas,
+                'options.topology': hosts.length === 1 ? 'standalone' : 'redlock',
+                ...Object.fromEntries(connections),
             }),
         );
         this.#locks.set(machine, lock);

@@ -6,6 +6,7 @@ import type { Snapshot } from './FakeRedis';
 import { FakeServer } from './FakeServer';
 import type { ServerObserver } from './FakeServer';
 import { FakeSocket } from './FakeSocket';
+import { ReplicationLink } from './ReplicationLink';
 import { Machine, VirtualTime } from './VirtualTime';
 
 /** The longest TTL in a simulation, and the grace period if there is one. */
@@ -17,9 +18,10 @@ export const MAX_TTL_MS = 3000;
  * - `mild`: faults that never cost a live holder its lock. Safety and liveness are checked.
  * - `restarts`: a standalone server with a grace period loses its data. Safety and liveness are checked.
  * - `network`: messages are delayed or lost, and clients are cut off for a moment. Only safety is checked.
+ * - `failover`: the same, while a primary's replica lags and is promoted once. Only safety is checked.
  * - `severe`: any fault. Only safety is checked.
  */
-export type FaultLevel = 'none' | 'mild' | 'restarts' | 'network' | 'severe';
+export type FaultLevel = 'none' | 'mild' | 'restarts' | 'network' | 'failover' | 'severe';
 
 /**
  * What the callers of a simulation mostly do. A rare combination is likelier if some simulations concentrate on it.
@@ -38,14 +40,18 @@ export class Simulator {
     random = new Random(0);
     faultLevel: FaultLevel = 'none';
     workload: Workload = 'mixed';
-    /** One standalone server, or the nodes of a Redlock. */
+    /** One standalone server, the current primary, or the nodes of a Redlock. */
     servers: FakeServer[] = [];
+    /** The host names of the servers, in the same order. A failover moves the name to the new primary. */
+    hosts: readonly string[] = [];
     /** The holder limits that callers choose from: 1 is exclusive, and Infinity is shared. */
     limits: readonly number[] = [];
     /** `options.grace_period` of all clients. */
     gracePeriodMs = 0;
     /** `options.command_timeout` of all clients. A reply that is delayed for longer is lost. */
     commandTimeoutMs = 0;
+    /** `options.replicas` of all clients. */
+    replicas = 0;
     restartCount = 0;
     readonly scriptNames = new Map<string, string>();
     observer: ServerObserver | undefined;
@@ -53,6 +59,8 @@ export class Simulator {
     #clockFault: 'suspend' | 'step' = 'step';
     #machineCount = 0;
     #sockets: FakeSocket[] = [];
+    /** The machines for which the address of the primary still leads to a deposed one. */
+    readonly #staleRoutes = new Map<Machine | null, FakeServer>();
 
     /** Replaces the timers, clocks, sockets and randomness of the whole process. */
     constructor() {
@@ -66,7 +74,17 @@ export class Simulator {
     /** Prepares the environment for the simulation with this seed. */
     reset(seed: number): void {
         this.random = new Random(seed);
-        this.faultLevel = this.random.pick(['none', 'mild', 'restarts', 'network', 'network', 'severe', 'severe']);
+        this.faultLevel = this.random.pick([
+            'none',
+            'mild',
+            'restarts',
+            'network',
+            'network',
+            'failover',
+            'failover',
+            'severe',
+            'severe',
+        ]);
         this.workload = this.random.pick([
             'mixed',
             'mixed',
@@ -81,21 +99,25 @@ export class Simulator {
         this.restartCount = 0;
         this.#machineCount = 0;
         this.#sockets = [];
-        const serverCount = this.faultLevel === 'restarts' ? 1 : this.random.pick([1, 1, 1, 1, 3, 5]);
-        const needsGracePeriod = this.faultLevel === 'restarts' || serverCount > 1;
+        this.#staleRoutes.clear();
+        const hasReplica = this.faultLevel === 'failover';
+        const serverCount = this.faultLevel === 'restarts' || hasReplica ? 1 : this.random.pick([1, 1, 1, 1, 3, 5]);
+        this.replicas = hasReplica && this.random.chance(0.7) ? 1 : 0;
+        const needsGracePeriod = this.faultLevel === 'restarts' || serverCount > 1 || this.replicas > 0;
         this.gracePeriodMs = needsGracePeriod || this.random.chance(0.5) ? MAX_TTL_MS : 0;
         this.commandTimeoutMs = this.faultLevel === 'network' ? this.random.pick([300, 3000]) : 300;
         this.limits = this.random.pick([[1], [1, Infinity], serverCount === 1 ? [3] : [1]]);
-        this.servers = Array.from(
-            { length: serverCount },
-            (_, index) =>
-                new FakeServer(this.time, `server${index}`, serverCount === 1 ? 0 : this.random.between(-5, 5)),
+        this.hosts = Array.from({ length: serverCount }, (_, index) => `server${index}`);
+        this.servers = this.hosts.map(
+            (name) => new FakeServer(this.time, name, serverCount === 1 ? 0 : this.random.between(-5, 5)),
         );
+        for (const primary of hasReplica ? this.servers : [])
+            this.#attachReplica(primary, new FakeServer(this.time, 'replica', 0));
     }
 
     /** Whether the faults can keep a live client from Redis for so long that its leases expire. */
     get isDisruptive(): boolean {
-        return this.faultLevel === 'network' || this.faultLevel === 'severe';
+        return ['network', 'failover', 'severe'].includes(this.faultLevel);
     }
 
     createMachine(): Machine {
@@ -126,6 +148,35 @@ export class Simulator {
             server.machine.isOffline = false;
         };
         this.time.after(downtimeMs, start, null);
+    }
+
+    /**
+     * Promotes the replica. The deposed primary has crashed, or goes on serving the clients that still reach it. After
+     * the given time, it becomes a replica of the new primary.
+     */
+    failOver(deposed: FakeServer, hasCrashed: boolean, demotionDelayMs: number): void {
+        const promoted = deposed.link?.replica;
+        if (promoted === undefined) throw new Error(`${deposed.machine.name} has no replica`);
+        promoted.redis.isReplica = false;
+        this.servers = [promoted];
+        this.observer?.onFailover(deposed, promoted);
+        if (hasCrashed) this.restart(deposed, demotionDelayMs);
+        // Connections move one by one, so a subscriber can stay behind while its client uses the new primary.
+        const sockets = this.#sockets.filter(({ server }) => server === deposed);
+        const moveProbability = this.random.pick([0, 0.5, 1]);
+        for (const socket of sockets) if (this.random.chance(moveProbability)) socket.reset();
+        for (const machine of new Set(sockets.map((socket) => socket.machine))) {
+            if (this.random.chance(0.3)) this.#staleRoutes.set(machine, deposed);
+        }
+        const demote = (): void => {
+            this.time.trace(deposed.machine.name, 'is demoted');
+            this.#staleRoutes.clear();
+            this.#attachReplica(promoted, deposed);
+            // Sentinel disconnects the clients of a server that it demotes. A plain REPLICAOF does not.
+            if (this.random.chance(0.5)) return;
+            for (const socket of this.#sockets) if (socket.server === deposed) socket.reset();
+        };
+        this.time.after(demotionDelayMs, demote, null);
     }
 
     pause(machine: Machine): void {
@@ -169,13 +220,18 @@ export class Simulator {
         return isSpike ? latency * this.random.pick([10, 100, 1000]) : latency;
     }
 
+    #attachReplica(primary: FakeServer, replica: FakeServer): void {
+        replica.demote();
+        primary.link = new ReplicationLink(this, primary, replica);
+    }
+
     #refuseConnections(machine: Machine, durationMs: number): void {
         machine.isOffline = true;
         this.time.after(durationMs, () => (machine.isOffline = false), null);
     }
 
-    #connect({ host }: net.TcpNetConnectOpts): FakeSocket {
-        const server = this.servers.find(({ machine }) => machine.name === host);
+    #connect({ host = '' }: net.TcpNetConnectOpts): FakeSocket {
+        const server = this.#staleRoutes.get(this.time.machine) ?? this.servers[this.hosts.indexOf(host)];
         if (server === undefined) throw new Error(`Unknown host ${host}`);
         const socket = new FakeSocket(this, server);
         this.#sockets.push(socket);
