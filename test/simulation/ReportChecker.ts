@@ -39,6 +39,7 @@ export class ReportChecker {
     readonly #ledger: Ledger;
     readonly #reportViolation: (message: string) => void;
     readonly #validLeases = new Map<Lease, Deadline>();
+    readonly #receivedAt = new Map<Lease, number>();
     /** Holder ids that `forceRelease` or `resume` may have removed without telling their leases. */
     readonly #dispossessed = new Set<string>();
     /** Until when a holder id rightly stays in Redis, although the call that acquired it may have ended. */
@@ -65,6 +66,7 @@ export class ReportChecker {
     /** Checks a lease that the current machine has just received, and keeps checking it while it is valid. */
     watch(lease: Lease, minHoldTime = 0): void {
         const deadline = { machine: this.#simulator.time.machine, monotonic: 0, wallClock: 0 };
+        this.#receivedAt.set(lease, this.#simulator.time.now);
         this.#validLeases.set(lease, deadline);
         this.#checkLease(lease, deadline);
         // The retention counts from the delivery of the release, which can be arbitrarily late.
@@ -100,6 +102,8 @@ export class ReportChecker {
         const wasKept = (server: FakeServer, key: string): boolean => {
             const tenure = this.#tenureOf(lease, server, key);
             if (tenure === undefined || this.#isForfeit(lease, server, key)) return false;
+            // A Redlock node that has regained the key may have denied a renewal before.
+            if (tenure.startedAt > (this.#receivedAt.get(lease) ?? 0)) return false;
             return tenure.wasReleased || tenure.endsAt > this.#simulator.time.now + ROUNDING_MS;
         };
         if (lease.keys.every((key) => this.#holdsOnMajority((server) => wasKept(server, key)))) {
