@@ -128,6 +128,8 @@ export class ReportChecker {
             return !hasLostData && tenures.some(({ endsAt }) => endsAt > this.#simulator.time.now + ROUNDING_MS);
         };
         const servers = this.#ledger.serversOf(claim.machine, claim.requestedAt);
+        // A refusal writes nothing, so not even options.replicas can tell that it comes from a deposed primary.
+        if (servers.some((server) => !this.#simulator.servers.includes(server))) return;
         if (servers.every(isStillHeld) && !this.#hadRival(claim, original.holderId)) {
             this.#reportViolation(`lock ${original.key} could not be resumed, although its owner still had it`);
         }
