@@ -1,13 +1,22 @@
 import { FakeRedis } from './FakeRedis';
-import type { FakeSocket } from './FakeSocket';
 import type { Reply } from './lua';
 import type { ReplicationLink } from './ReplicationLink';
 import { Machine } from './VirtualTime';
 import type { VirtualTime } from './VirtualTime';
 
+/** A client's connection, as far as faults and checks are concerned with it. */
+interface Connection {
+    readonly machine: Machine | null;
+    readonly openedAt: number;
+    readonly destroyed: boolean;
+    reset(): void;
+    delay(direction: 'requests' | 'replies', delayMs: number): void;
+}
+
 /** A call of one of the lock's scripts. */
 export interface ScriptCall {
-    readonly socket: FakeSocket;
+    readonly server: FakeServer;
+    readonly socket: Connection;
     /** The name under which `scripts.ts` exports the script. */
     readonly script: string;
     readonly key: string;
@@ -58,7 +67,8 @@ export class FakeServer {
     readonly beforeScript = new Ambushes<[call: ScriptCall]>();
     /** These strike when a script has run, before its reply is sent. */
     readonly afterScript = new Ambushes<[call: ScriptCall, reply: Reply]>();
-    /** The link to its replica, if it has ever had one. */
+    /** Its replica and the link to it, if it has ever had one. */
+    replica: FakeServer | undefined;
     link: ReplicationLink | undefined;
     readonly #time: VirtualTime;
     readonly #waits = new Set<Wait>();

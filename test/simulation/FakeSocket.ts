@@ -139,7 +139,7 @@ export class FakeSocket extends EventEmitter {
     #toScriptCall([source = '', keyCount, ...rest]: string[]): ScriptCall | undefined {
         const script = this.#network.scriptNames.get(source);
         if (script === undefined) return undefined;
-        return { socket: this, script, key: rest[0] ?? '', args: rest.slice(Number(keyCount)) };
+        return { server: this.server, socket: this, script, key: rest[0] ?? '', args: rest.slice(Number(keyCount)) };
     }
 
     #runScript(call: ScriptCall, name: string, args: string[]): void {

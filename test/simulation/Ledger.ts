@@ -61,27 +61,27 @@ export class Ledger implements ServerObserver {
     }
 
     onScript(call: ScriptCall): void {
-        const { args, key, script, socket } = call;
-        const { clients, strays } = this.#recordOf(socket.server);
+        const { args, key, script, server, socket } = call;
+        const { clients, strays } = this.#recordOf(server);
         const connectedAt = Math.max(socket.openedAt, clients.get(socket.machine)?.connectedAt ?? 0);
         clients.set(socket.machine, { servedAt: this.#time.now, connectedAt });
         if (script === 'RELEASE') {
             // As for the script, a key in its last millisecond is no longer held.
             const isHeld = ({ endsAt, holderId }: Tenure): boolean =>
                 holderId === args[0] && endsAt > this.#time.now + 1;
-            for (const tenure of this.tenures(socket.server, key).filter(isHeld)) tenure.wasReleased = true;
+            for (const tenure of this.tenures(server, key).filter(isHeld)) tenure.wasReleased = true;
         } else if (socket.destroyed && socket.openedAt < connectedAt) {
             this.overtakenCalls.push(call);
             for (const holderId of holderIdsOf(call)) strays.add(holderId);
         }
-        this.update(socket.server, key);
-        if (socket.server !== this.#failover?.deposed || socket.server.redis.isReplica) return;
+        this.update(server, key);
+        if (server !== this.#failover?.deposed || server.redis.isReplica) return;
         for (const holderId of holderIdsOf(call)) {
             this.#splitHolderIds.add(holderId);
             this.#recordOf(this.#failover.promoted).strays.add(holderId);
         }
         // A release can also grant the lock to a waiter.
-        for (const { holderId } of this.#currentTenures(socket.server, key)) this.#splitHolderIds.add(holderId);
+        for (const { holderId } of this.#currentTenures(server, key)) this.#splitHolderIds.add(holderId);
     }
 
     onFailover(deposed: FakeServer, promoted: FakeServer): void {

@@ -54,18 +54,15 @@ export class Nemesis {
         inject(target);
     }
 
-    /** Schedules the only failover, since the guarantee does not cover a second one before the replica is back in sync. */
+    /** Schedules the only failover. The guarantee does not cover a second one before the replica is back in sync. */
     planFailover(windowMs: number): void {
         const { random, servers, time } = this.#simulator;
         const primary = random.pick(servers);
         if (random.chance(0.5)) primary.redis.call('config', 'resetstat');
         if (random.chance(0.5)) {
             const failOverAt = random.between(10, windowMs);
-            time.after(
-                failOverAt - random.pick([0, random.between(0, 500)]),
-                () => primary.link?.delay(windowMs),
-                null,
-            );
+            const lagsFrom = failOverAt - random.pick([0, random.between(0, 500)]);
+            time.after(lagsFrom, () => primary.link?.delay(windowMs), null);
             time.after(failOverAt, () => this.#failOver(primary), null);
             return;
         }

@@ -155,7 +155,7 @@ export class Simulator {
      * the given time, it becomes a replica of the new primary.
      */
     failOver(deposed: FakeServer, hasCrashed: boolean, demotionDelayMs: number): void {
-        const promoted = deposed.link?.replica;
+        const promoted = deposed.replica;
         if (promoted === undefined) throw new Error(`${deposed.machine.name} has no replica`);
         promoted.redis.isReplica = false;
         this.servers = [promoted];
@@ -222,7 +222,15 @@ export class Simulator {
 
     #attachReplica(primary: FakeServer, replica: FakeServer): void {
         replica.demote();
-        primary.link = new ReplicationLink(this, primary, replica);
+        primary.replica = replica;
+        primary.link = new ReplicationLink({
+            time: this.time,
+            primary: primary.redis,
+            replica: replica.redis,
+            latency: () => this.latency(0),
+            onApplied: () => this.observer?.onDataReplaced(replica),
+            onAcknowledged: () => primary.checkWaits(),
+        });
     }
 
     #refuseConnections(machine: Machine, durationMs: number): void {
