@@ -183,13 +183,13 @@ export class Nemesis {
 
     #failOver(primary: FakeServer): void {
         const { random, replicas, time } = this.#simulator;
-        const hasCrashed = random.chance(0.3);
-        const demotionDelayMs = random.pick([0, random.between(1, 3000)]);
-        time.trace('fault failOver', hasCrashed ? 'after a crash' : 'with a split brain', 'for', demotionDelayMs, 'ms');
-        this.#simulator.failOver(primary, hasCrashed, demotionDelayMs);
+        const kind = random.pick(['crash', 'splitBrain', 'planned'] as const);
+        const demotionDelayMs = kind === 'planned' ? 0 : random.between(0, 3000);
+        time.trace('fault failOver', kind, demotionDelayMs);
+        this.#simulator.failOver(primary, kind, demotionDelayMs);
         if (replicas > 0) return;
         // Without options.replicas, leases can overlap with those of the deposed primary for as long as it grants any.
-        if (hasCrashed) return this.#checker.revokeGrants();
+        if (kind !== 'splitBrain') return this.#checker.revokeGrants();
         this.#checker.beginRevocation();
         time.after(demotionDelayMs, () => this.#checker.revokeGrants(), null);
     }

@@ -34,6 +34,15 @@ export type FaultLevel = 'none' | 'mild' | 'restarts' | 'network' | 'failover' |
  */
 export type Workload = 'mixed' | 'singleKey' | 'multiKey' | 'jobs' | 'privateKeys';
 
+/**
+ * What becomes of a primary when its replica is promoted. In the end, it is always a replica of the new primary.
+ *
+ * - `crash`: it is down until then.
+ * - `splitBrain`: it goes on serving the clients that still reach it.
+ * - `planned`: it is demoted at once with REPLICAOF, which leaves its connections open.
+ */
+export type FailoverKind = 'crash' | 'splitBrain' | 'planned';
+
 /** The deterministic environment of the lock: time, randomness, machines, the network and Redis servers. */
 export class Simulator {
     readonly time = new VirtualTime();
@@ -150,17 +159,15 @@ export class Simulator {
         this.time.after(downtimeMs, start, null);
     }
 
-    /**
-     * Promotes the replica. The deposed primary has crashed, or goes on serving the clients that still reach it. After
-     * the given time, it becomes a replica of the new primary.
-     */
-    failOver(deposed: FakeServer, hasCrashed: boolean, demotionDelayMs: number): void {
+    /** Promotes the replica, and demotes the old primary after the delay. */
+    failOver(deposed: FakeServer, kind: FailoverKind, demotionDelayMs: number): void {
         const promoted = deposed.replica;
         if (promoted === undefined) throw new Error(`${deposed.machine.name} has no replica`);
         promoted.redis.isReplica = false;
         this.servers = [promoted];
         this.observer?.onFailover(deposed, promoted);
-        if (hasCrashed) this.restart(deposed, demotionDelayMs);
+        if (kind === 'planned') return this.#attachReplica(promoted, deposed);
+        if (kind === 'crash') this.restart(deposed, demotionDelayMs);
         // Connections move one by one, so a subscriber can stay behind while its client uses the new primary.
         const sockets = this.#sockets.filter(({ server }) => server === deposed);
         const moveProbability = this.random.pick([0, 0.5, 1]);
