@@ -39,7 +39,8 @@ export class ReportChecker {
     readonly #ledger: Ledger;
     readonly #reportViolation: (message: string) => void;
     readonly #validLeases = new Map<Lease, Deadline>();
-    readonly #receivedAt = new Map<Lease, number>();
+    /** The first lease of each holder id. It has all keys of the lock, whereas a reentrant one may have only some. */
+    readonly #grants = new Map<string, { readonly lease: Lease; readonly receivedAt: number }>();
     /** Holder ids that `forceRelease` or `resume` may have removed without telling their leases. */
     readonly #dispossessed = new Set<string>();
     /** Until when a holder id rightly stays in Redis, although the call that acquired it may have ended. */
@@ -66,7 +67,8 @@ export class ReportChecker {
     /** Checks a lease that the current machine has just received, and keeps checking it while it is valid. */
     watch(lease: Lease, minHoldTime = 0): void {
         const deadline = { machine: this.#simulator.time.machine, monotonic: 0, wallClock: 0 };
-        this.#receivedAt.set(lease, this.#simulator.time.now);
+        if (!this.#grants.has(lease.holderId))
+            this.#grants.set(lease.holderId, { lease, receivedAt: this.#simulator.time.now });
         this.#validLeases.set(lease, deadline);
         this.#checkLease(lease, deadline);
         // The retention counts from the delivery of the release, which can be arbitrarily late.
@@ -97,13 +99,15 @@ export class ReportChecker {
     }
 
     /** The lock has reported the loss of a lease whose deadline had not passed. */
-    checkLoss(lease: Lease): void {
-        if (this.#dispossessed.has(lease.holderId)) return;
+    checkLoss({ holderId }: Lease): void {
+        const grant = this.#grants.get(holderId);
+        if (grant === undefined || this.#dispossessed.has(holderId)) return;
+        const { lease, receivedAt } = grant;
         const wasKept = (server: FakeServer, key: string): boolean => {
             const tenure = this.#tenureOf(lease, server, key);
             if (tenure === undefined || this.#isForfeit(lease, server, key)) return false;
             // A Redlock node that has regained the key may have denied a renewal before.
-            if (tenure.startedAt > (this.#receivedAt.get(lease) ?? 0)) return false;
+            if (tenure.startedAt > receivedAt) return false;
             return tenure.wasReleased || tenure.endsAt > this.#simulator.time.now + ROUNDING_MS;
         };
         if (lease.keys.every((key) => this.#holdsOnMajority((server) => wasKept(server, key)))) {
