@@ -124,13 +124,11 @@ export class ReportChecker {
 
     /** `resume` has returned null for a lock that no caller has resumed. */
     checkRefusedResume(claim: Claim, original: Lease): void {
-        const isStillHeld = (server: FakeServer): boolean => {
-            const tenures = this.#ledger
-                .tenures(server, original.key)
-                .filter(({ holderId }) => ownerOf(holderId) === claim.owner);
-            const hasLostData = tenures.some(({ wasLost }) => wasLost);
-            return !hasLostData && tenures.some(({ endsAt }) => endsAt > this.#simulator.time.now + ROUNDING_MS);
-        };
+        const isLasting = ({ endsAt, holderId }: Tenure): boolean =>
+            ownerOf(holderId) === claim.owner && endsAt > this.#simulator.time.now + ROUNDING_MS;
+        const isStillHeld = (server: FakeServer): boolean =>
+            this.#ledger.tenures(server, original.key).some(isLasting) &&
+            !this.#mayHaveForgotten(original.key, claim.owner);
         const servers = this.#ledger.serversOf(claim.machine, claim.requestedAt);
         // A refusal writes nothing, so not even options.replicas can tell that it comes from a deposed primary.
         if (servers.some((server) => !this.#simulator.servers.includes(server))) return;
@@ -141,16 +139,12 @@ export class ReportChecker {
 
     /** `resume` has succeeded for the second time with this owner. */
     checkSecondResume(key: string, owner: string): void {
-        const { replicas, servers } = this.#simulator;
         // A known limitation: a delayed request of an abandoned attempt creates a second grant with the same owner.
         const hasSecondGrant = this.#ledger.overtakenCalls.some(
             ({ args: [holderId = ''], script }) => script === 'ACQUIRE' && ownerOf(holderId) === owner,
         );
-        const isForgotten = ({ holderId, wasLost }: Tenure): boolean =>
-            ownerOf(holderId) === owner && (wasLost || this.#ledger.isSplit(holderId));
-        const mayBeErased =
-            replicas === 0 && servers.some((server) => this.#ledger.tenures(server, key).some(isForgotten));
-        if (!hasSecondGrant && !mayBeErased) this.#reportViolation(`lock ${key} was resumed twice`);
+        if (!hasSecondGrant && !this.#mayHaveForgotten(key, owner))
+            this.#reportViolation(`lock ${key} was resumed twice`);
     }
 
     #checkLease(lease: Lease, deadline: Deadline): void {
@@ -191,6 +185,14 @@ export class ReportChecker {
         return this.#ledger
             .tenures(server, key)
             .some(({ holderId, wasLost }) => holderId === lease.holderId && wasLost);
+    }
+
+    /** The same for any lock of an owner, whether it has been resumed or not. */
+    #mayHaveForgotten(key: string, owner: string | undefined): boolean {
+        const { replicas, servers } = this.#simulator;
+        const isForgotten = ({ holderId, wasLost }: Tenure): boolean =>
+            ownerOf(holderId) === owner && (wasLost || this.#ledger.isSplit(holderId));
+        return replicas === 0 && servers.some((server) => this.#ledger.tenures(server, key).some(isForgotten));
     }
 
     #holdsOnMajority(predicate: (server: FakeServer) => boolean): boolean {
