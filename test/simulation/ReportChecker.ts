@@ -124,11 +124,16 @@ export class ReportChecker {
 
     /** `resume` has returned null for a lock that no caller has resumed. */
     checkRefusedResume(claim: Claim, original: Lease): void {
-        const isLasting = ({ endsAt, holderId }: Tenure): boolean =>
-            ownerOf(holderId) === claim.owner && endsAt > this.#simulator.time.now + ROUNDING_MS;
-        const isStillHeld = (server: FakeServer): boolean =>
-            this.#ledger.tenures(server, original.key).some(isLasting) &&
-            !this.#mayHaveForgotten(original.key, claim.owner);
+        if (this.#mayHaveForgotten(original.key, claim.owner)) return;
+        const isStillHeld = (server: FakeServer): boolean => {
+            // Follow the lock through its transfers. After a gap, the same owner can only have a stray reservation.
+            let heldUntil = original.fencingToken / 1000 + ROUNDING_MS;
+            for (const { endsAt, holderId, startedAt } of this.#ledger.tenures(server, original.key)) {
+                if (ownerOf(holderId) === claim.owner && startedAt <= heldUntil)
+                    heldUntil = Math.max(heldUntil, endsAt);
+            }
+            return heldUntil > this.#simulator.time.now + ROUNDING_MS;
+        };
         const servers = this.#ledger.serversOf(claim.machine, claim.requestedAt);
         // A refusal writes nothing, so not even options.replicas can tell that it comes from a deposed primary.
         if (servers.some((server) => !this.#simulator.servers.includes(server))) return;
