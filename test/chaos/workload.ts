@@ -32,6 +32,8 @@ interface Profile {
 const PROFILES: readonly Profile[] = [
     // Short holds keep grants, releases and handoffs in flight whenever a fault strikes.
     { callers: 6, keys: keyNames('short', 10), multiKeyChance: 0.1, maxHoldMs: () => 20 },
+    // A hot key always has a waiter that stands by for a handoff.
+    { callers: 2, keys: keyNames('hot', 1), multiKeyChance: 0, maxHoldMs: () => 10 },
     // Long holds span a restart or failover, so a lost lock shows up as an overlap.
     { callers: 8, keys: keyNames('long', 18), multiKeyChance: 0, maxHoldMs: (ttlMs) => 1.5 * ttlMs },
 ];
