@@ -13,8 +13,9 @@ const GRACE_PERIODS = [[], [], ['100000000'], ['-100000000']];
 
 /** Returns a random script call, or a plain command that sets up a state that the scripts rarely reach. */
 function randomCall(random: Random, tickets: Map<string, number>): string[] {
-    const [key, queueKey, holdersKey] = scriptKeysFor(random.pick(['a', 'b']));
-    const keys = ['3', key, queueKey, holdersKey];
+    const scriptKeys = scriptKeysFor(random.pick(['a', 'b']));
+    const [key, queueKey] = scriptKeys;
+    const keys = [String(scriptKeys.length), ...scriptKeys];
     const randomHolder = (suffixes: string[]): string =>
         `${random.pick([ALIVE, ALIVE, DEAD])}:${random.pick(suffixes)};at=1`;
     const holder = randomHolder(HOLDER_SUFFIXES);
@@ -23,8 +24,8 @@ function randomCall(random: Random, tickets: Map<string, number>): string[] {
     const ticket = random.pick(['', '0', String(tickets.get(holder) ?? 0)]);
     const grace = random.pick(GRACE_PERIODS);
     return random.pick([
-        ['evalsha', ACQUIRE.sha, ...keys, holder, ttl, ticket, ...grace],
-        ['evalsha', ACQUIRE.sha, ...keys, holder, ttl, ticket],
+        ['evalsha', ACQUIRE.sha, ...keys, holder, ttl, ticket, random.pick(['', 'nonce']), ...grace],
+        ['evalsha', ACQUIRE.sha, ...keys, holder, ttl, ticket, 'nonce'],
         ['evalsha', RENEW.sha, ...(holder.includes('+') ? keys : ['1', key]), holder, ttl, ...grace],
         ['evalsha', RELEASE.sha, ...keys, holder, random.pick(['0', '5']), ...grace],
         ['evalsha', TRANSFER.sha, ...keys, exclusiveHolder(), exclusiveHolder(), ttl, ...grace],
@@ -69,7 +70,8 @@ suite('FakeRedis', () => {
             const commands = [['time'], [name, ...args], ['time']];
             const replies = (await real.pipeline(commands).exec()) ?? [];
             const [before, reply, after] = replies.map(([error, value]) => error?.message ?? value);
-            if (Array.isArray(reply) && reply[0] === 'contended') tickets.set(String(args[5]), Number(reply[1]));
+            if (Array.isArray(reply) && reply[0] === 'contended')
+                tickets.set(String(args[2 + Number(args[1])]), Number(reply[1]));
             time = toMicroseconds(before);
             const fakeReply = fake.call(name, ...args);
             if (normalize(time) === normalize(toMicroseconds(after))) {

@@ -27,6 +27,8 @@ export class FakeRedis {
     stats = emptyStats();
     /** Receives every published message, for the replica's subscribers. */
     onPublish: ((channel: string, message: string) => void) | undefined;
+    /** Their subscribers act as if connected to a replica: they receive messages, but PUBLISH does not count them. */
+    readonly relayedChannels = new Set<string>();
     readonly #now: () => number;
     #entries = new Map<string, Entry>();
     readonly #scripts = new Map<string, string>();
@@ -114,7 +116,7 @@ export class FakeRedis {
             const receivers = [...this.#subscribers].filter((subscriber) => subscriber[1] === channel);
             for (const [subscriber] of receivers) subscriber(channel, message);
             this.onPublish?.(channel, message);
-            return receivers.length;
+            return this.relayedChannels.has(channel) ? 0 : receivers.length;
         },
         flushall: () => {
             this.#entries.clear();

@@ -8,6 +8,7 @@ import type { VirtualTime } from './VirtualTime';
 interface Connection {
     readonly machine: Machine | null;
     readonly openedAt: number;
+    readonly closedAt: number;
     readonly destroyed: boolean;
     reset(): void;
     delay(direction: 'requests' | 'replies', delayMs: number): void;

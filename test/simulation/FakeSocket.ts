@@ -23,6 +23,8 @@ interface Direction {
 export class FakeSocket extends EventEmitter {
     connecting = true;
     destroyed = false;
+    /** When the client learned that the connection is closed. */
+    closedAt = Infinity;
     bytesRead = 0;
     /** Whether all data is silently dropped, in both directions. */
     isBlackholed = false;
@@ -72,6 +74,7 @@ export class FakeSocket extends EventEmitter {
         this.destroyed = true;
         if (!this.isBlackholed) this.closeServerSide();
         const close = (): void => {
+            this.closedAt = this.#time.now;
             if (error !== undefined) this.emit('error', error);
             this.emit('close');
         };

@@ -51,6 +51,8 @@ const MAX_SERVER_SKEW_MS = 5;
 /** Checks the safety, liveness and fairness of every grant, and records the first violation. */
 export class InvariantChecker {
     violation: string | undefined;
+    /** How many of the grants were accepted handoffs. */
+    handoffCount = 0;
     readonly ledger: Ledger;
     readonly reports: ReportChecker;
     /** Grants with a fencing token up to this value may have been revoked without their holder's knowledge. */
@@ -100,6 +102,7 @@ export class InvariantChecker {
         const { minHoldTime = 0, fencingToken = time.now * 1000, key } = grant;
         time.trace(time.machine?.name ?? 'foreign client', 'holds', key, grant.fencingToken);
         this.#checkGracePeriod(grant);
+        this.#checkHandoff(grant);
         if (!this.#isRevoked(grant)) {
             const earlierHolds = this.#holds.filter((hold) => hold.key === key);
             this.#checkSuccession(grant, fencingToken, earlierHolds);
@@ -156,6 +159,16 @@ export class InvariantChecker {
         const grantedAt = fencingToken / 1000;
         if (this.#simulator.servers.length === 1 && grantedAt > startsAt && grantedAt < endsAt) {
             this.reportViolation(`lock ${key} was granted during the grace period`);
+        }
+    }
+
+    /** A client that has lost the connection of its poll cannot know whether that server is still the primary. */
+    #checkHandoff({ fencingToken = 0, key, lease }: Grant): void {
+        const poll = lease && this.ledger.pollBeforeHandoff(lease.holderId, key, fencingToken);
+        if (poll === undefined) return;
+        this.handoffCount += 1;
+        if (poll.socket.closedAt * 1000 < fencingToken) {
+            this.reportViolation(`a handoff of lock ${key} was accepted from a server that may have been deposed`);
         }
     }
 

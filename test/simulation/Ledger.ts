@@ -35,6 +35,8 @@ export class Ledger implements ServerObserver {
     readonly #records = new Map<FakeServer, ServerRecord>();
     #failover: { readonly deposed: FakeServer; readonly promoted: FakeServer } | undefined;
     readonly #splitHolderIds = new Set<string>();
+    /** By holder id and key. */
+    readonly #lastPolls = new Map<string, { readonly call: ScriptCall; readonly ranAt: number }>();
 
     constructor(time: VirtualTime) {
         this.#time = time;
@@ -54,6 +56,12 @@ export class Ledger implements ServerObserver {
         return this.#splitHolderIds.has(holderId);
     }
 
+    /** If a lease was granted after its holder's last request, and so by a handoff, returns that request. */
+    pollBeforeHandoff(holderId: string, key: string, fencingToken: number): ScriptCall | undefined {
+        const poll = this.#lastPolls.get(`${holderId} ${key}`);
+        return poll !== undefined && fencingToken > poll.ranAt * 1000 + 1 ? poll.call : undefined;
+    }
+
     /** The servers that have run a script for the machine since that time. */
     serversOf(machine: Machine | null, since: number): FakeServer[] {
         const hasServed = ({ clients }: ServerRecord): boolean => (clients.get(machine)?.servedAt ?? 0) >= since;
@@ -65,6 +73,8 @@ export class Ledger implements ServerObserver {
         const { clients, strays } = this.#recordOf(server);
         const connectedAt = Math.max(socket.openedAt, clients.get(socket.machine)?.connectedAt ?? 0);
         clients.set(socket.machine, { servedAt: this.#time.now, connectedAt });
+        if (script === 'ACQUIRE' && args[3]) this.#lastPolls.set(`${args[0]} ${key}`, { call, ranAt: this.#time.now });
+        else if (script === 'ACQUIRE') this.#lastPolls.delete(`${args[0]} ${key}`);
         if (script === 'RELEASE') {
             // As for the script, a key in its last millisecond is no longer held.
             const isHeld = ({ endsAt, holderId }: Tenure): boolean =>

@@ -1,5 +1,7 @@
 import type { RedisLock } from '../../src/index';
 import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
+import { parseHolderId } from '../../src/store/holderId';
+import { CHANNEL_PREFIX } from '../../src/store/scripts';
 import { KEYS } from './Caller';
 import type { Snapshot } from './FakeRedis';
 import type { FakeServer, ScriptCall } from './FakeServer';
@@ -85,6 +87,7 @@ export class Nemesis {
         if (servers.length === 1 && gracePeriodMs > 0 && this.#simulator.workload === 'multiKey') {
             networkFaults['restartAfterLateGrant'] = ({ server }) => this.#restartAfterLateGrant(server);
         }
+        if (servers.length === 1) Object.assign(networkFaults, this.#standbyFaults);
         if (faultLevel === 'network') return networkFaults;
         if (faultLevel === 'failover') return { ...this.#networkFaults, ...this.#replicationFaults };
         const faults = { ...this.#mildFaults, ...networkFaults, ...this.#severeFaults };
@@ -120,6 +123,28 @@ export class Nemesis {
             server.afterScript.add(this.#cutOffAt(['ACQUIRE', 'RELEASE', 'TRANSFER', 'TRANSFER'])),
     };
 
+    readonly #standbyFaults: Faults = {
+        delayHandoff: ({ server }) =>
+            this.#onStandby(
+                server,
+                ({ socket: { machine } }) => machine && this.#simulator.delay(machine, 'replies', 300),
+            ),
+        dropPollConnection: ({ server }) => this.#onStandby(server, ({ socket }) => socket.reset()),
+        forgeHandoff: ({ server }) =>
+            this.#onStandby(server, ({ args: [holderId] }, channel) =>
+                server.redis.call(
+                    'publish',
+                    channel,
+                    `${Math.floor(this.#simulator.time.now * 1000)} nonce0 ${holderId}`,
+                ),
+            ),
+        relaySubscriber: ({ server }) =>
+            this.#onStandby(server, (_poll, channel) => {
+                server.redis.relayedChannels.add(channel);
+                this.#simulator.time.after(500, () => server.redis.relayedChannels.delete(channel), null);
+            }),
+    };
+
     readonly #replicationFaults: Faults = {
         lagReplica: ({ server }) => server.link?.delay(this.#simulator.random.between(10, 1000)),
         resetStats: ({ server }) => server.redis.call('config', 'resetstat'),
@@ -144,6 +169,19 @@ export class Nemesis {
         server.beforeScript.add(({ script, socket }) => {
             if (script === 'RELEASE') socket.reset();
             return script === 'RELEASE';
+        });
+    }
+
+    /** Strikes just after the next waiter that stands by for a handoff has received the reply to its poll. */
+    #onStandby(server: FakeServer, strike: (poll: ScriptCall, channel: string) => unknown): void {
+        server.afterScript.add((call, reply) => {
+            const [holderId = '', , , nonce] = call.args;
+            const isFirstWaiter = Array.isArray(reply) && reply[0] === 'contended' && reply[2] === 0;
+            if (call.script !== 'ACQUIRE' || !nonce || !isFirstWaiter) return false;
+            const channel = CHANNEL_PREFIX + parseHolderId(holderId)?.clientId;
+            this.#simulator.time.trace('fault strikes', call.socket.machine?.name, 'in standby for', call.key);
+            this.#simulator.time.after(2, () => void strike(call, channel), null);
+            return true;
         });
     }
 

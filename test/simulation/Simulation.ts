@@ -19,6 +19,8 @@ export interface Outcome {
     readonly violation: string | undefined;
     /** How many grants were checked. Each key of a multi-key lock counts as one. */
     readonly grants: number;
+    /** How many of them were handoffs. */
+    readonly handoffs: number;
 }
 
 /** One run: a few processes contend for a few keys while the nemesis injects faults, and then they shut down. */
@@ -48,7 +50,8 @@ export class Simulation {
         await this.#runWorkload();
         await this.#shutDown();
         process.off('uncaughtException', onUncaught);
-        return { violation: this.#checker.violation, grants: this.#checker.grantCount };
+        const { violation, grantCount, handoffCount } = this.#checker;
+        return { violation, grants: grantCount, handoffs: handoffCount };
     }
 
     async #runWorkload(): Promise<void> {

@@ -67,6 +67,7 @@ export class Simulator {
     /** A simulation either suspends machines or steps their wall clocks. With both, elapsed time is unknowable. */
     #clockFault: 'suspend' | 'step' = 'step';
     #machineCount = 0;
+    #nonceCount = 0;
     #sockets: FakeSocket[] = [];
     /** The machines for which the address of the primary still leads to a deposed one. */
     readonly #staleRoutes = new Map<Machine | null, FakeServer>();
@@ -75,8 +76,9 @@ export class Simulator {
     constructor() {
         this.time.install(() => this.random);
         Object.assign(net, { createConnection: (options: net.TcpNetConnectOpts) => this.#connect(options) });
-        // Holder ids must depend on the seed alone.
-        Object.assign(crypto, { randomBytes: (size: number) => Buffer.alloc(size) });
+        // Holder ids and nonces must depend on the seed alone.
+        const randomUUID = (): string => `nonce${(this.#nonceCount += 1)}`;
+        Object.assign(crypto, { randomBytes: (size: number) => Buffer.alloc(size), randomUUID });
         os.hostname = () => this.time.machine?.name ?? '';
     }
 
@@ -107,6 +109,7 @@ export class Simulator {
         this.time.reset();
         this.restartCount = 0;
         this.#machineCount = 0;
+        this.#nonceCount = 0;
         this.#sockets = [];
         this.#staleRoutes.clear();
         const hasReplica = this.faultLevel === 'failover';

@@ -13,27 +13,38 @@ import { Simulator } from './Simulator';
 
 const UNMODIFIED: Mutant = { edits: [], appliesTo: () => true };
 
+const MIN_RUNS_WITH_HANDOFF = 100;
+
 const [count = '1000', firstSeed = '1', ...mutantNames] = process.argv.slice(2);
 
 async function search(simulator: Simulator, { appliesTo, edits }: Mutant): Promise<void> {
     const { Simulation } = loadMutated(edits);
-    let grantCount = 0;
+    let [grantCount, handoffCount] = [0, 0];
     for (let seed = Number(firstSeed), runs = 0; runs < Number(count); seed += 1) {
         simulator.reset(seed);
         if (!appliesTo(simulator)) continue;
         runs += 1;
-        const { violation, grants } = await new Simulation(simulator).run();
+        const { violation, grants, handoffs } = await new Simulation(simulator).run();
         grantCount += grants;
+        handoffCount += handoffs;
         if (violation === undefined) continue;
         console.log(`Seed ${seed} (run ${runs}): ${violation}. Replay it with: npm run simulate -- 1 ${seed}`);
         process.exitCode = 1;
         return;
     }
-    console.log(`${count} simulations passed, ${grantCount} grants checked`);
+    // Without handoffs the lock still works, only more slowly, so nothing else would notice.
+    if (handoffCount === 0 && Number(count) >= MIN_RUNS_WITH_HANDOFF && edits.length === 0) {
+        console.log(`${count} simulations had no handoff`);
+        process.exitCode = 1;
+        return;
+    }
+    console.log(`${count} simulations passed, ${grantCount} grants checked, ${handoffCount} of them handoffs`);
 }
 
 async function main(): Promise<void> {
     const simulator = new Simulator();
+    // The workload releases late under a shared context on purpose.
+    process.removeAllListeners('warning');
     if (count === '1') simulator.time.onTrace = console.log;
     // Faults cause many errors, whose stack traces are expensive. The replay of a seed still shows them.
     else Error.stackTraceLimit = 0;

@@ -17,7 +17,10 @@ suite('Simulation', function () {
     this.timeout(600_000);
 
     test('finds no violation in the lock', () => {
-        assert.match(simulate('100').join('\n'), /^100 simulations passed, [1-9]\d* grants checked$/);
+        assert.match(
+            simulate('100').join('\n'),
+            /^100 simulations passed, [1-9]\d* grants checked, [1-9]\d* of them handoffs$/,
+        );
     });
 
     test('detects every mutant', () => {
