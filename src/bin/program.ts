@@ -122,7 +122,7 @@ function addConnectionOptions(command: Command): void {
 
 /** The command would otherwise work on the default server, and print the URI's password as part of the key. */
 function rejectUriAsKey(key = ''): void {
-    if (/^rediss?:\/\//i.test(key)) throw new UsageError('Expected a key, not a URI. Use REDIS_URI or --uri.');
+    if (/^(redis|valkey)s?:\/\//i.test(key)) throw new UsageError('Expected a key, not a URI. Use REDIS_URI or --uri.');
 }
 
 /** Omits the value of an unknown option, which may be a secret, as in `--pass=x` or `-ax`. */

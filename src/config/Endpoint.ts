@@ -26,6 +26,8 @@ type Location = Partial<Omit<Endpoint, 'usesTls'>> & { readonly tlsSwitches?: re
 const REDIS_PORT = 6379;
 const SENTINEL_PORT = 26_379;
 const MAX_PORT = 65_535;
+const TLS_PROTOCOLS = ['rediss', 'valkeys'];
+const PROTOCOLS = ['redis', 'valkey', 'tcp', ...TLS_PROTOCOLS];
 const URI_PARAMETERS = ['db', 'family', 'username', 'password', 'tls', 'ssl'];
 
 /**
@@ -84,7 +86,8 @@ function parseUri(uri: string): Location {
     const isSocket = /^(\/(?!\/)|unix:)/i.test(uri);
     const url = URL.parse(uri.startsWith('/') && isSocket ? `unix:${uri}` : uri);
     if (url === null || url.hash !== '') throw malformedUri();
-    if (!isSocket && (!/^(rediss?|tcp):$/.test(url.protocol) || !/^[^,]+$/.test(url.hostname))) throw malformedUri();
+    const protocol = url.protocol.slice(0, -1);
+    if (!isSocket && (!PROTOCOLS.includes(protocol) || !/^[^,]+$/.test(url.hostname))) throw malformedUri();
 
     const query = url.searchParams;
     const db = (isSocket ? '' : url.pathname.slice(1)) || query.get('db') || undefined;
@@ -97,7 +100,7 @@ function parseUri(uri: string): Location {
     const tlsSwitches = [...query]
         .filter(([name]) => name === 'tls' || name === 'ssl')
         .map(([name, text]) => tlsSwitch(`connection.uri parameter ${name}`, text));
-    if (url.protocol === 'rediss:') tlsSwitches.push(['connection.uri', true]);
+    if (TLS_PROTOCOLS.includes(protocol)) tlsSwitches.push(['connection.uri', true]);
     return {
         ...(isSocket ? { path: decode(url.pathname) } : { host: url.hostname.replace(/^\[|\]$/g, '') }),
         port: url.port === '' ? undefined : parsePort('The port in connection.uri', url.port),
@@ -120,15 +123,16 @@ function decode(component: string): string {
 function malformedUri(): Error {
     return badOption(
         'connection.uri',
-        'must have the format redis://user:password@host:port/database (or rediss://, tcp://, /path/to/socket). ' +
+        'must have the format redis://user:password@host:port/database ' +
+            '(or rediss://, valkey://, valkeys://, tcp://, /path/to/socket). ' +
             'Percent-encode special characters in the password, such as %2F for /, or use credential.password.',
     );
 }
 
 function readTlsSwitches(connection: ConfigParams): TlsSwitch[] {
     const protocol = readText(connection, 'protocol') ?? 'redis';
-    if (!/^(rediss?|tcp)$/.test(protocol)) throw badOption('connection.protocol', 'must be redis, or rediss for TLS.');
-    const switches: TlsSwitch[] = protocol === 'rediss' ? [['connection.protocol', true]] : [];
+    if (!PROTOCOLS.includes(protocol)) throw badOption('connection.protocol', 'must be redis, or rediss for TLS.');
+    const switches: TlsSwitch[] = TLS_PROTOCOLS.includes(protocol) ? [['connection.protocol', true]] : [];
     for (const name of ['tls', 'ssl']) {
         const text = readText(connection, name);
         if (text !== undefined) switches.push(tlsSwitch(`connection.${name}`, text));

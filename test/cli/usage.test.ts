@@ -92,6 +92,10 @@ suite('redis-lock usage', () => {
             test(`in the arguments ${args.join(' ')}`, () => assertFailsWithoutPassword(...args));
         }
 
+        test('in a valkey URI that was passed as the key', async () => {
+            assert.include((await runCli(['inspect', 'valkeys://:s3cret@host'])).stderr, 'not a URI');
+        });
+
         test('in a URI that was passed as the key', async () => {
             const server = await RedisServer.start();
             await assertFailsWithoutPassword(uriWithPassword(1), '--uri', uriOf(server));

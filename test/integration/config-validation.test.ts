@@ -52,6 +52,7 @@ function redlock(...ports: number[]): Settings {
 
 const INVALID_COMBINATIONS: readonly [description: string, settings: Settings, message: RegExp][] = [
     ['tls: false with a rediss URI', { 'connection.uri': 'rediss://a', 'connection.tls': false }, /tls turns TLS off/],
+    ['tls: false with the valkeys protocol', { host: 'a', protocol: 'valkeys', tls: false }, /tls turns TLS off/],
     ['ssl: false with tls: true', { host: 'a', tls: true, ssl: false }, /ssl turns TLS off/],
     ['tls: false with options.tls', { host: 'a', tls: false, 'options.tls.servername': 'b' }, /tls\.servername/],
     ['two ports', { 'connection.host': 'a:1', 'connection.port': 2 }, /connection\.port contradicts/],

@@ -43,6 +43,7 @@ suite('Connections', () => {
         [{ 'connection.uri': 'redis://HOST:PORT?db=3&family=0' }, 'db=3 '],
         [{ 'connection.uri': 'redis://HOST:PORT?ssl=false' }, 'db=0 '],
         [{ 'connection.uri': 'redis://us%40er:p%25ss%3Aw%2Frd@HOST:PORT' }, 'user=us@er '],
+        [{ 'connection.uri': 'valkey://HOST:PORT/4' }, 'db=4 '],
         [{ 'connection.uri': 'tcp://HOST:PORT' }, 'db=0 '],
         [{ 'connection.uri': 'SOCKET' }, socket],
         [{ 'connection.uri': 'unix://SOCKET?db=5' }, 'db=5 '],

@@ -71,6 +71,7 @@ suite('TLS', () => {
     for (const [description, overrides] of [
         ['PEM files', () => ({})],
         ['PEM text', () => ({ 'options.tls.key': readFileSync(String(settings['options.tls.key']), 'utf8') })],
+        ['a valkeys URI', () => ({ 'connection.uri': `valkeys://localhost:${settings['connection.port']}` })],
         ['a rediss URI', () => ({ 'connection.uri': `rediss://localhost:${settings['connection.port']}` })],
         ['an explicit server name', () => BY_ADDRESS],
         ['verification turned off', () => ({ 'options.tls.ca': null, 'options.tls.reject_unauthorized': false })],
