@@ -20,6 +20,9 @@ export interface Credentials {
 
 const CONNECTION_PARAMETERS = ['host', 'ip', 'port', 'protocol', 'uri', 'discovery_key', 'tls', 'ssl'];
 const CREDENTIAL_PARAMETERS = ['username', 'user', 'password', 'pass', 'store_key'];
+const SECTIONS = ['connection', 'credential', 'sentinel_credential']
+    .flatMap((name) => [name, `${name}s`])
+    .concat('options');
 
 /**
  * Rejects connection parameters that would otherwise be ignored.
@@ -102,6 +105,7 @@ async function lookUp<T>(
 }
 
 function validateName(config: ConfigParams, name: string): void {
+    validateSectionName(name);
     const [, section, parameter = ''] = /^(connection|(?:sentinel_)?credential)(?:s\.[^.]+)?\.(.+)$/.exec(name) ?? [];
     if (section !== undefined) {
         const known = section === 'connection' ? CONNECTION_PARAMETERS : CREDENTIAL_PARAMETERS;
@@ -117,6 +121,23 @@ function validateName(config: ConfigParams, name: string): void {
     if (/(^|[._])(tls|ssl|secure)/i.test(name) && !isTopLevelConnection) {
         throw badOption(name, 'does not turn TLS on. Use connection.tls, a rediss:// URI or options.tls.');
     }
+}
+
+/** Other unknown sections are allowed, because a container adds its own parameters to those of a component. */
+function validateSectionName(name: string): void {
+    const [section = ''] = name.split('.');
+    if (SECTIONS.includes(section)) return;
+    const intended = SECTIONS.find((known) => isWithinOneTypo(section.toLowerCase(), known));
+    if (intended !== undefined) throw badOption(name, `is in an unknown section. Did you mean ${intended}?`);
+}
+
+/** A typo adds, drops or changes a letter, or swaps two. Two typos would match the toolkit's `collection`. */
+function isWithinOneTypo(a: string, b: string): boolean {
+    let start = 0;
+    while (start < a.length && a[start] === b[start]) start++;
+    const restsMatch = (skipA: number, skipB: number): boolean => a.slice(start + skipA) === b.slice(start + skipB);
+    const isSwap = a[start] === b[start + 1] && a[start + 1] === b[start] && restsMatch(2, 2);
+    return isSwap || restsMatch(1, 0) || restsMatch(0, 1) || restsMatch(1, 1);
 }
 
 function hasConnectionSection(config: ConfigParams): boolean {

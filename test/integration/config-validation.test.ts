@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
 import { afterTest } from '../support/hooks';
-import { connectionSettings, openLock } from '../support/locks';
+import { connectionSettings, createLock, openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { assertRejects } from '../support/assertRejects';
@@ -42,6 +42,11 @@ const INVALID_VALUES: readonly [name: string, value: Settings[string], message: 
     ['credential', SECRET, /must be a section/],
     ['password', SECRET, /credential\.password/],
     ['key_prefix', 'app:', /options\.key_prefix/],
+    ['option.key_prefix', 'app:', /Did you mean options\?/],
+    ['Options.ttl', 5000, /Did you mean options\?/],
+    ['connnection.host', 'one', /Did you mean connection\?/],
+    ['credentails.0.password', SECRET, /Did you mean credentials\?/],
+    ['sentinelCredential.password', SECRET, /Did you mean sentinel_credential\?/],
     ['db', 2, /options\.db_num/],
     ['tls', true, /does not turn TLS on/],
 ];
@@ -79,6 +84,10 @@ suite('Configuration validation', () => {
             assert.notInclude(error.message, SECRET);
         });
     }
+
+    test('allows sections that belong to something else', () => {
+        assert.doesNotThrow(() => createLock({ collection: 'a', 'actions.ttl': 1, 'dependencies.logger': 'b' }));
+    });
 
     for (const [description, settings, message] of INVALID_COMBINATIONS) {
         test(`rejects ${description}`, async () => {
