@@ -2,7 +2,7 @@ import { assert } from 'chai';
 import type { AcquireOptions, Lease, LockContext, RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
-import { openLock } from '../support/locks';
+import { createLock, openLock } from '../support/locks';
 import { holderIds, isLocked } from '../support/lockState';
 
 const INVALID_OPTIONS: readonly [description: string, options: unknown, message: RegExp][] = [
@@ -131,6 +131,10 @@ suite('Argument validation', () => {
     ] as const) {
         test(`rejects ${description}`, () => assertBadArgument(call(), message));
     }
+
+    test('the constructor recommends MemoryStore instead of a mock client', () => {
+        assert.throws(() => createLock({}, { options: {}, duplicate: unreachable } as never), /MemoryStore/);
+    });
 
     test('campaign throws for a finite timeout', () => {
         assertCampaignThrows([null, 'key', { timeout: 5000 }, unreachable], /timeout/);

@@ -106,7 +106,11 @@ export function createDriverLike(original: IoredisClient, settings: Settings): D
 /** A node-redis client has `duplicate` too, but no `status`. */
 export function validateClient(client: Partial<IoredisClient> | null): void {
     if (typeof client?.status === 'string' && typeof client.duplicate === 'function') return;
-    throw badArgument('client', 'must be an ioredis client: new Redis(…) or new Cluster(…).');
+    throw badArgument(
+        'client',
+        'must be an ioredis client: new Redis(…) or new Cluster(…). Pass a URI or other settings to configure(). ' +
+            'Instead of a mock such as ioredis-mock, pass a MemoryStore from pip-services4-redis-lock-node/testing.',
+    );
 }
 
 export function keyPrefixOf(client: IoredisClient): string {
