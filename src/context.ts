@@ -1,6 +1,6 @@
 import { ContextResolver } from 'pip-services4-components-node';
 import type { IContext } from 'pip-services4-components-node';
-import { badArgument } from './errors';
+import { badArgument, formatValue } from './errors';
 
 /**
  * The first argument of every call: a pip-services4 context, a trace id (as in pip-services3), or `null`.
@@ -20,8 +20,14 @@ export function validateContext(context: LockContext): void {
     if (context == null || typeof context === 'string' || isContextObject(context)) return;
     throw badArgument(
         'context',
-        'must be an IContext (an object with a get method, such as Context.fromTraceId(id)), a trace id string, or null.',
+        'must be an IContext (an object with a get method, such as Context.fromTraceId(id)), a trace id string, or null, ' +
+            `but is ${formatValue(context)}. The context is the first argument, before the key.`,
     );
+}
+
+/** Ends the message about a later argument. A string as the context may be the key of a call that omits the context. */
+export function omittedContextHint(context: LockContext): string {
+    return typeof context === 'string' ? ' The context (or null) is the first argument: was it omitted?' : '';
 }
 
 export function traceIdOf(context: LockContext): string | undefined {

@@ -1,4 +1,6 @@
-import { badArgument } from './errors';
+import { omittedContextHint } from './context';
+import type { LockContext } from './context';
+import { badArgument, formatValue } from './errors';
 
 /** One lock key, or several that are acquired together: all or none. */
 export type LockKeys = string | readonly string[];
@@ -7,9 +9,10 @@ export type LockKeys = string | readonly string[];
 export const RESERVED_MARKER = '__redis-lock__';
 
 /** @throws BadRequestException `BAD_ARGUMENT` */
-export function validateKey(key: string, argumentName = 'key'): void {
+export function validateKey(context: LockContext, key: string, argumentName = 'key'): void {
     if (typeof key !== 'string' || key === '') {
-        throw badArgument(argumentName, 'must be a non-empty string. The context (or null) is the first argument.');
+        const hint = key === '' ? '' : omittedContextHint(context);
+        throw badArgument(argumentName, `must be a non-empty string, but is ${formatValue(key)}.${hint}`);
     }
     if (key.includes(RESERVED_MARKER)) {
         throw badArgument(argumentName, `${JSON.stringify(key)} must not contain the reserved "${RESERVED_MARKER}".`);
@@ -21,9 +24,9 @@ export function validateKey(key: string, argumentName = 'key'): void {
  *
  * @throws BadRequestException `BAD_ARGUMENT`
  */
-export function normalizeKeys(keys: LockKeys): readonly string[] {
+export function normalizeKeys(context: LockContext, keys: LockKeys): readonly string[] {
     const distinct = Array.isArray(keys) ? [...new Set<string>(keys)] : [keys as string];
     if (distinct.length === 0) throw badArgument('key', 'must not be an empty array.');
-    for (const key of distinct) validateKey(key);
+    for (const key of distinct) validateKey(context, key);
     return distinct;
 }

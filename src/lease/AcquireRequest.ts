@@ -1,8 +1,7 @@
-import { inspect } from 'node:util';
 import type { Settings } from '../config/settings';
-import { validateContext } from '../context';
+import { omittedContextHint, validateContext } from '../context';
 import type { LockContext } from '../context';
-import { badArgument } from '../errors';
+import { badArgument, formatValue } from '../errors';
 import { normalizeKeys, validateKey } from '../keys';
 import type { LockKeys } from '../keys';
 import type { AcquireOptions } from './AcquireOptions';
@@ -73,8 +72,8 @@ export function createRequest(call: RawAcquireCall, settings: Settings): Acquire
     const kind = LEASE_KINDS[method];
     const isResumption = method === 'resume';
     const takesOneKey = kind === 'toolkit' || isResumption;
-    if (takesOneKey) validateKey(call.keys as string);
-    const keys = normalizeKeys(call.keys);
+    if (takesOneKey) validateKey(context, call.keys as string);
+    const keys = normalizeKeys(context, call.keys);
     validateOptionNames(options, method);
     const { ttl = settings.ttl, signal, autoRenew = true, minHoldTime = 0 } = options;
     const owner = isResumption ? (call.owner ?? '') : options.owner;
@@ -82,7 +81,7 @@ export function createRequest(call: RawAcquireCall, settings: Settings): Acquire
     validateMinHoldTime(minHoldTime, settings.grace_period);
     if (typeof autoRenew !== 'boolean') throw invalid('autoRenew', 'true or false', autoRenew);
     if (signal !== undefined && !isAbortSignal(signal)) throw invalid('signal', 'an AbortSignal', signal);
-    if (owner !== undefined) validateOwner(owner);
+    if (owner !== undefined) validateOwner(owner, isResumption ? omittedContextHint(context) : '');
     const permits = resolvePermits(options);
     if (settings.topology === 'redlock') validateForRedlock(isResumption, permits);
     return {
@@ -110,9 +109,9 @@ export function validateTtl(ttl: number, gracePeriod: number): void {
 }
 
 /** The value is not repeated in the error, because it unlocks a key. */
-function validateOwner(owner: string): void {
+function validateOwner(owner: string, hint: string): void {
     if (typeof owner === 'string' && owner !== '' && owner.length <= MAX_OWNER_LENGTH && !/[\r\n]/.test(owner)) return;
-    throw badArgument('owner', `must be a string of 1 to ${MAX_OWNER_LENGTH} characters, without line breaks.`);
+    throw badArgument('owner', `must be a string of 1 to ${MAX_OWNER_LENGTH} characters, without line breaks.${hint}`);
 }
 
 function validateForRedlock(isResumption: boolean, permits: number): void {
@@ -178,5 +177,5 @@ function isAbortSignal(value: unknown): boolean {
 }
 
 function invalid(name: string, expected: string, actual: unknown): Error {
-    return badArgument(name, `must be ${expected}, but is ${inspect(actual, { depth: -1, maxStringLength: 40 })}.`);
+    return badArgument(name, `must be ${expected}, but is ${formatValue(actual)}.`);
 }

@@ -1,3 +1,4 @@
+import { inspect } from 'node:util';
 import { assert } from 'chai';
 import type { AcquireOptions, Lease, LockContext, RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/MemoryStore';
@@ -131,6 +132,28 @@ suite('Argument validation', () => {
     ] as const) {
         test(`rejects ${description}`, () => assertBadArgument(call(), message));
     }
+
+    suite('a call that omits the context is told so', () => {
+        for (const [method, args, received] of [
+            ['withLock', ['key', unreachable], /^key .* but is \[Function/],
+            ['withLock', ['key', { ttl: 1000 }, unreachable], /^key .* but is \[Object\]/],
+            ['withLock', [['a', 'b'], unreachable], /^context .* but is \[Array\]/],
+            ['campaign', ['key', unreachable], /^key .* but is \[Function/],
+            ['acquireLock', ['key', 1000, 500], /^key .* but is 1000/],
+            ['resume', ['held', 'job-1'], /^owner /],
+            ['inspect', ['key'], /^key .* but is undefined/],
+        ] as const) {
+            test(`${method} with ${inspect(args)}`, async () => {
+                const call = async (): Promise<unknown> => Reflect.apply(lock[method].bind(lock), null, args);
+                const { message } = await assertRejects(call(), 'BAD_ARGUMENT');
+                assert.match(message, received);
+                assert.include(message, 'is the first argument');
+            });
+        }
+    });
+
+    test('a number as the key is reported without blaming the context', () =>
+        assertBadArgument(lock.withLock(null, 42 as never, unreachable), /^key must be .* string, but is 42\.$/));
 
     test('the constructor recommends MemoryStore instead of a mock client', () => {
         assert.throws(() => createLock({}, { options: {}, duplicate: unreachable } as never), /MemoryStore/);

@@ -16,7 +16,7 @@ export interface ReleaseOptions {
 
 /** Force-releases a lock. A value that this library did not write is never printed, and deleted only with `force`. */
 export async function release(store: LockStore, key: string, options: ReleaseOptions): Promise<number> {
-    validateKey(key);
+    validateKey(null, key);
     const { holders } = await inspectLock(store, key);
     const ownHolders = holders.filter((holder) => !holder.foreign);
     if (ownHolders.length < holders.length) {

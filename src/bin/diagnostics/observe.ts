@@ -33,7 +33,7 @@ export type LockingObservation =
 
 /** @param key a key that may be locked briefly */
 export async function observe(target: Target, key: string): Promise<Observations> {
-    validateKey(key);
+    validateKey(null, key);
     const connectionFactory = createConnectionFactory(target);
     const connections = await connectionFactory.resolve(null);
     const { settings } = connectionFactory;
