@@ -77,7 +77,7 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
     test('acquires no key of a multi-key lock while one of them is taken', async () => {
         await lock.acquire(null, 'b');
         assert.isNull(await rival.tryAcquire(null, ['c', 'b', 'a']));
-        await waitFor(async () => (await rival.list(null)).map(({ key }) => key).join(), 'b');
+        await waitFor(async () => (await rival.list(null, '*')).map(({ key }) => key).join(), 'b');
     });
 
     test('hands a multi-key lock over to a waiter for overlapping keys', async () => {
@@ -86,7 +86,7 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
         await queued('a', 1);
         assert.isTrue(await lease.release());
         assert.isTrue(await (await waiter).release());
-        assert.isEmpty(await lock.list(null));
+        assert.isEmpty(await lock.list(null, '*'));
     });
 
     test('lists the held keys that match a pattern', async () => {

@@ -95,7 +95,7 @@ suite('acquireLock', () => {
         const keys = Array.from({ length: 5000 }, (_, index) => `key:${index}`);
         await Promise.all(keys.map((key) => lock.acquireLock(null, key, TTL_MS, 20_000)));
         assert.strictEqual(await redis.client.dbsize(), keys.length + 1);
-        assert.lengthOf(await lock.list(null), keys.length);
+        assert.lengthOf(await lock.list(null, '*'), keys.length);
         await Promise.all(keys.map((key) => lock.releaseLock(null, key)));
         assert.strictEqual(await redis.client.dbsize(), 1);
     });

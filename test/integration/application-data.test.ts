@@ -51,14 +51,14 @@ suite('Application data in the same database', () => {
     test('list does not report auxiliary keys', () =>
         contend('mail', async () => {
             assert.deepEqual(
-                (await lock.list(null)).map(({ key }) => key),
+                (await lock.list(null, '*')).map(({ key }) => key),
                 ['mail'],
             );
         }));
 
     test('list skips keys of other types', async () => {
         await redis.client.rpush('jobs', 'job:1');
-        assert.isEmpty(await lock.list(null));
+        assert.isEmpty(await lock.list(null, '*'));
     });
 
     suite('a string with a TTL', () => {
@@ -75,7 +75,7 @@ suite('Application data in the same database', () => {
 
         test('is not revealed by list, errors or logs', async () => {
             const error = await assertRejects(lock.acquire(null, 'session:42', { timeout: 20 }), 'LOCK_TIMEOUT');
-            const output = inspect([await lock.list(null), error, recorder], { depth: 20, showHidden: true });
+            const output = inspect([await lock.list(null, '*'), error, recorder], { depth: 20, showHidden: true });
             assert.notMatch(output, /alice|s3cret/);
         });
 

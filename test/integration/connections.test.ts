@@ -211,7 +211,7 @@ suite('Connections', () => {
 
         test('list does not treat the prefix as a pattern', async () => {
             await redis.client.copy('a*:key', 'ab:other');
-            const keys = (await lock.list(null)).map(({ key }) => key);
+            const keys = (await lock.list(null, '*')).map(({ key }) => key);
             assert.deepEqual(keys, ['key']);
         });
     });
@@ -243,7 +243,7 @@ suite('Connections', () => {
             await redis.client.set('other:key', 'data');
             await lock.acquire(null, 'app:key');
             assert.deepEqual(
-                (await lock.list(null)).map(({ key }) => key),
+                (await lock.list(null, '*')).map(({ key }) => key),
                 ['app:key'],
             );
         });
@@ -251,7 +251,7 @@ suite('Connections', () => {
         test('list names a forbidden command', async () => {
             const lock = await openAsUser('-getrange');
             await lock.acquire(null, 'app:key');
-            assert.include((await assertRejects(lock.list(null), 'SERVER_REFUSED')).message, 'getrange');
+            assert.include((await assertRejects(lock.list(null, '*'), 'SERVER_REFUSED')).message, 'getrange');
         });
 
         test('only forbidden keys are rejected', async () => {

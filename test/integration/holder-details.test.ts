@@ -40,7 +40,7 @@ suite('Holder details', () => {
                 mode: 'exclusive',
             });
             assert.isTrue(before <= requestedAt && requestedAt <= new Date());
-            assert.deepEqual((await observer.list(null))[0]?.holders, holders);
+            assert.deepEqual((await observer.list(null, '*'))[0]?.holders, holders);
         });
 
         test('name the request behind an acquireLock', async () => {

@@ -346,7 +346,7 @@ suite('Cost at scale', () => {
             mostPending = Math.max(mostPending, ++pending);
             return inspect(key).finally(() => pending--);
         };
-        assert.lengthOf(await memoryLock.list(null), 2500);
+        assert.lengthOf(await memoryLock.list(null, '*'), 2500);
         assert.isAtMost(mostPending, 1000);
     });
 

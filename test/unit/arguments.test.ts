@@ -127,7 +127,7 @@ suite('Argument validation', () => {
         ['resume in shared mode', () => lock.resume(null, 'held', 'job-1', { mode: 'shared' } as object), /mode/],
         ['resume with permits', () => lock.resume(null, 'held', 'job-1', { permits: 2 } as object), /permits/],
         ['resume with a second owner', () => lock.resume(null, 'held', 'job-1', { owner: 'x' } as object), /owner/],
-        ['a plain object as the context of list', () => lock.list({} as never), /context/],
+        ['a plain object as the context of list', () => lock.list({} as never, '*'), /context/],
         ['a plain object as the context of open', () => lock.open({} as never), /context/],
     ] as const) {
         test(`rejects ${description}`, () => assertBadArgument(call(), message));
@@ -141,6 +141,7 @@ suite('Argument validation', () => {
             ['campaign', ['key', unreachable], /^key .* but is \[Function/],
             ['acquireLock', ['key', 1000, 500], /^key .* but is 1000/],
             ['resume', ['held', 'job-1'], /^owner /],
+            ['list', ['order:*'], /^pattern .* but is undefined/],
             ['inspect', ['key'], /^key .* but is undefined/],
         ] as const) {
             test(`${method} with ${inspect(args)}`, async () => {
