@@ -1,4 +1,3 @@
-import { hostname } from 'node:os';
 import { inspect } from 'node:util';
 import { assert } from 'chai';
 import { Redis as Redis5 } from 'ioredis5';
@@ -33,11 +32,11 @@ suite('Errors', () => {
     }
 
     suite('LOCK_TIMEOUT', () => {
-        test("names the key and the holder's host and pid", async () => {
+        test('is a 409 that names the key', async () => {
             await lock.acquire(null, 'order:42');
             const rival = await openLock(redis.settings);
             const error = await assertRejects(rival.acquireLock('trace', 'order:42', 5000, 0), 'LOCK_TIMEOUT');
-            for (const part of ['order:42', hostname(), String(process.pid)]) assert.include(error.message, part);
+            assert.include(error.message, 'order:42');
             assert.include(error, { status: 409, trace_id: 'trace' });
             assert.strictEqual(error.details?.getAsString('key'), 'order:42');
         });

@@ -7,6 +7,7 @@ import { assertRejects } from '../support/assertRejects';
 import { waitForWaiters } from '../support/lockState';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
+import { openObservedLock, TelemetryRecorder } from '../support/telemetry';
 
 const TTL_MS = 60_000;
 
@@ -96,12 +97,22 @@ suite('Holder details', () => {
     });
 
     suite('LOCK_TIMEOUT', () => {
-        test("shows the holder's host, pid and age", async () => {
+        test("reveals neither the holder's host nor its pid", async () => {
             await lock.acquire(null, 'key');
             const error = await assertRejects(observer.acquire(null, 'key', { timeout: 0 }), 'LOCK_TIMEOUT');
-            assert.include(error.message, `lock "key", held by ${hostname()} (pid ${process.pid}), which requested it`);
-            assert.match(error.message, / \d+\.\d s ago\.$/);
-            assert.hasAllKeys(error.details.getAsObject(), ['key', 'host', 'pid', 'age']);
+            assert.strictEqual(error.message, 'Timed out after 0 ms waiting for lock "key", held by another caller.');
+            assert.deepEqual(error.details.getAsObject(), { key: 'key' });
+        });
+
+        test("logs the holder's host and pid under the caller's trace id", async () => {
+            const recorder = new TelemetryRecorder();
+            const caller = await openObservedLock(recorder, redis.settings);
+            await lock.acquire(null, 'key');
+            await assertRejects(caller.acquire('request-2', 'key', { timeout: 0 }), 'LOCK_TIMEOUT');
+            assert.include(
+                recorder.lines.join('\n'),
+                `info request-2: Timed out waiting for lock "key", held by ${hostname()} (pid ${process.pid})`,
+            );
         });
 
         for (const mode of ['exclusive', 'shared'] as const) {
