@@ -38,8 +38,11 @@ export interface LockHolder {
     /** How the lock is held. `'semaphore'` means that it was acquired with more than one permit. */
     readonly mode: 'exclusive' | 'shared' | 'semaphore';
 
-    /** When the lock was requested, by the holder's clock. If the holder had to wait, it acquired the lock later. */
+    /** When the lock was requested, by the holder's clock. */
     readonly requestedAt: Date;
+
+    /** When the lock was granted: by the server's clock if the holder had to wait, and otherwise `requestedAt`. */
+    readonly acquiredAt: Date;
 }
 
 /** A value that this package did not write: another library's lock, or application data. It is never revealed. */

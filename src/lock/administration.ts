@@ -12,8 +12,9 @@ const INSPECT_BATCH_SIZE = 1000;
 const SELECTOR_NAMES = ['holderId', 'owner', 'foreignValue'];
 
 export async function inspectLock(store: LockStore, key: string): Promise<LockInfo> {
-    const { holderIds, expiresIn, waiters } = await store.inspect(key);
-    return { key, holders: holderIds.map(describeHolder), expiresIn, waiters };
+    const { holderIds, acquiredAt, expiresIn, waiters } = await store.inspect(key);
+    const holders = holderIds.map((holderId) => describeHolder(holderId, acquiredAt.get(holderId)));
+    return { key, holders, expiresIn, waiters };
 }
 
 export async function listLocks(store: LockStore, pattern: string): Promise<LockInfo[]> {
@@ -52,7 +53,7 @@ function readSelector(holder: HolderSelector): [name: string, value: string] {
     return [name, value];
 }
 
-function describeHolder(holderId: string): LockHolder | ForeignHolder {
+function describeHolder(holderId: string, acquiredAt: number | undefined): LockHolder | ForeignHolder {
     const holder = parseHolderId(holderId);
     if (holder === undefined) return { foreign: true };
     const { host, pid, owner, traceId, permits, requestedAt } = holder;
@@ -65,6 +66,7 @@ function describeHolder(holderId: string): LockHolder | ForeignHolder {
         traceId,
         mode: modeOf(permits),
         requestedAt: new Date(requestedAt),
+        acquiredAt: new Date(acquiredAt ?? requestedAt),
     };
 }
 

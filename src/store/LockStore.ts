@@ -138,6 +138,8 @@ export interface Contended {
 export interface StoredLock {
     /** Empty if the key is free. A foreign holder's entry is the raw value, which may be application data. */
     readonly holderIds: readonly string[];
+    /** When each holder that had to wait was granted the lock, in ms since the epoch. The others have no entry. */
+    readonly acquiredAt: ReadonlyMap<string, number>;
     /** 0 if the key is free, Infinity if it has no expiry. */
     readonly expiresIn: number;
     readonly waiters: number;

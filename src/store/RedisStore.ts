@@ -125,7 +125,7 @@ export class RedisStore implements LockStore {
         const send = (): Promise<unknown> => this.#connection.run(INSPECT, this.#keysFor(key), []);
         const reply = await this.#releases.request(key, undefined, send, () => false);
         const [pttl, waiters, holderIds] = reply as InspectReply;
-        return { holderIds, expiresIn: pttl === -1 ? Infinity : Math.max(pttl, 0), waiters };
+        return { holderIds, acquiredAt: new Map(), expiresIn: pttl === -1 ? Infinity : Math.max(pttl, 0), waiters };
     }
 
     async list(pattern: string): Promise<string[]> {

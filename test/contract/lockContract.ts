@@ -133,6 +133,7 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
             owner: 'job 7',
             traceId: 'trace-1',
             mode: 'exclusive',
+            acquiredAt: requestedAt,
         });
         assert.isTrue(requestedAt.getTime() >= before && requestedAt.getTime() <= Date.now(), String(requestedAt));
     });

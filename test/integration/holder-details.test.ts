@@ -39,6 +39,7 @@ suite('Holder details', () => {
                 owner: 'job 7',
                 traceId: 'request-7',
                 mode: 'exclusive',
+                acquiredAt: requestedAt,
             });
             assert.isTrue(before <= requestedAt && requestedAt <= new Date());
             assert.deepEqual((await observer.list(null, '*'))[0]?.holders, holders);
