@@ -12,9 +12,15 @@ export interface LockInfo {
      */
     readonly expiresIn: number;
 
-    /** The length of the wait queue, across all processes. */
+    /** The length of the wait queue, across all processes. A waiter to which the lock is being handed is a holder. */
     readonly waiters: number;
+
+    /** The first 10 waiters at most, in the order in which they will be served. */
+    readonly firstWaiters: readonly LockWaiter[];
 }
+
+/** A call in the wait queue. The properties mean the same as for a {@link LockHolder}. */
+export type LockWaiter = Pick<LockHolder, 'host' | 'pid' | 'traceId' | 'mode' | 'requestedAt'>;
 
 /** A holder that uses this package. */
 export interface LockHolder {

@@ -4,7 +4,7 @@ import { badArgument } from '../errors';
 import { parseHolderId } from '../store/holderId';
 import { forcedRelease } from '../store/LockStore';
 import type { LockStore } from '../store/LockStore';
-import type { ForeignHolder, HolderSelector, LockHolder, LockInfo } from './LockInfo';
+import type { ForeignHolder, HolderSelector, LockHolder, LockInfo, LockWaiter } from './LockInfo';
 
 /** Unbounded, a large listing would block the event loop and delay the client's own renewals. */
 const INSPECT_BATCH_SIZE = 1000;
@@ -12,9 +12,9 @@ const INSPECT_BATCH_SIZE = 1000;
 const SELECTOR_NAMES = ['holderId', 'owner', 'foreignValue'];
 
 export async function inspectLock(store: LockStore, key: string): Promise<LockInfo> {
-    const { holderIds, acquiredAt, expiresIn, waiters } = await store.inspect(key);
+    const { holderIds, acquiredAt, expiresIn, waiters, firstWaiterIds } = await store.inspect(key);
     const holders = holderIds.map((holderId) => describeHolder(holderId, acquiredAt.get(holderId)));
-    return { key, holders, expiresIn, waiters };
+    return { key, holders, expiresIn, waiters, firstWaiters: firstWaiterIds.flatMap((id) => describeWaiter(id) ?? []) };
 }
 
 export async function listLocks(store: LockStore, pattern: string): Promise<LockInfo[]> {
@@ -68,6 +68,13 @@ function describeHolder(holderId: string, acquiredAt: number | undefined): LockH
         requestedAt: new Date(requestedAt),
         acquiredAt: new Date(acquiredAt ?? requestedAt),
     };
+}
+
+function describeWaiter(holderId: string): LockWaiter | undefined {
+    const waiter = parseHolderId(holderId);
+    if (waiter === undefined) return undefined;
+    const { host, pid, traceId, permits, requestedAt } = waiter;
+    return { host, pid, traceId, mode: modeOf(permits), requestedAt: new Date(requestedAt) };
 }
 
 function modeOf(permits: number): LockHolder['mode'] {

@@ -15,6 +15,9 @@ export const QUEUE_TTL_MS = 60_000;
 /** How often a waiter at the front of the queue polls, in case a notification was lost. */
 export const POLL_INTERVAL_MS = 2000;
 
+/** Bounds the reply of `inspect`, however long the queue is. */
+export const MAX_LISTED_WAITERS = 10;
+
 /**
  * Where locks are kept: one Redis deployment, several independent nodes (Redlock), or memory.
  *
@@ -142,5 +145,8 @@ export interface StoredLock {
     readonly acquiredAt: ReadonlyMap<string, number>;
     /** 0 if the key is free, Infinity if it has no expiry. */
     readonly expiresIn: number;
+    /** A waiter that has a reservation counts as a holder instead. */
     readonly waiters: number;
+    /** The holder ids of up to {@link MAX_LISTED_WAITERS} waiters, in queue order. */
+    readonly firstWaiterIds: readonly string[];
 }

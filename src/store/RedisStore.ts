@@ -124,8 +124,9 @@ export class RedisStore implements LockStore {
     async inspect(key: string): Promise<StoredLock> {
         const send = (): Promise<unknown> => this.#connection.run(INSPECT, this.#keysFor(key), []);
         const reply = await this.#releases.request(key, undefined, send, () => false);
-        const [pttl, waiters, holderIds] = reply as InspectReply;
-        return { holderIds, acquiredAt: new Map(), expiresIn: pttl === -1 ? Infinity : Math.max(pttl, 0), waiters };
+        const [pttl, waiters, holderIds, firstWaiterIds] = reply as InspectReply;
+        const expiresIn = pttl === -1 ? Infinity : Math.max(pttl, 0);
+        return { holderIds, acquiredAt: new Map(), expiresIn, waiters, firstWaiterIds };
     }
 
     async list(pattern: string): Promise<string[]> {

@@ -24,7 +24,7 @@
 import { defineScript } from '../connect/Script';
 import { RESERVED_MARKER } from '../keys';
 import { MAX_HOLDER_ID_BYTES } from './holderId';
-import { NEW_TICKET, QUEUE_TTL_MS, RESERVATION_TTL_MS } from './LockStore';
+import { MAX_LISTED_WAITERS, NEW_TICKET, QUEUE_TTL_MS, RESERVATION_TTL_MS } from './LockStore';
 
 /** The value of the lock key while it has shared holders. */
 export const SHARED_VALUE = `${RESERVED_MARKER}:shared`;
@@ -430,7 +430,7 @@ return wasHeld and 1 or 0
 );
 
 /** `expiresIn` is -1 if the key has no expiry, and -2 if it does not exist. */
-export type InspectReply = [expiresIn: number, waiters: number, holderIds: string[]];
+export type InspectReply = [expiresIn: number, waiters: number, holderIds: string[], firstWaiterIds: string[]];
 
 /** Reads the state of a lock. Takes no arguments. Reply: an {@link InspectReply}. */
 export const INSPECT = defineScript(`
@@ -440,5 +440,8 @@ redis.call('zrem', queueKey, '')
 local expiresIn, value = redis.call('pttl', lockKey), truncatedLockValue()
 local holders = expiresIn == -2 and {} or { value }
 if value == SHARED_VALUE then holders = redis.call('zrangebyscore', holdersKey, nowMs + 1, '+inf') end
-return { expiresIn, redis.call('zcard', queueKey), holders }
+-- Reservations sort before the waiters, and are not counted: their owners are among the holders, or unresponsive.
+local firstWaiters = redis.call('zrangebyscore', queueKey, 1, '+inf', 'limit', 0, ${MAX_LISTED_WAITERS})
+local waiters = firstWaiters[1] and redis.call('zcard', queueKey) - redis.call('zrank', queueKey, firstWaiters[1]) or 0
+return { expiresIn, waiters, holders, firstWaiters }
 `);

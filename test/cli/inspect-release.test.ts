@@ -118,7 +118,13 @@ suite('redis-lock', () => {
         test('--json reports a foreign holder without its value, and no expiry as null', async () => {
             await server.client.set('old', APPLICATION_DATA);
             const printed: unknown = JSON.parse((await cli('inspect', 'old', '--json')).stdout);
-            assert.deepEqual(printed, { key: 'old', holders: [{ foreign: true }], expiresIn: null, waiters: 0 });
+            assert.deepEqual(printed, {
+                key: 'old',
+                holders: [{ foreign: true }],
+                expiresIn: null,
+                waiters: 0,
+                firstWaiters: [],
+            });
         });
     });
 

@@ -48,7 +48,13 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
             await rival.releaseLock(null, key);
             // With Redlock, the release may reach the last node after the call has returned.
             await queued(key, 0);
-            assert.deepEqual(await rival.inspect(null, key), { key, holders: [], expiresIn: 0, waiters: 0 });
+            assert.deepEqual(await rival.inspect(null, key), {
+                key,
+                holders: [],
+                expiresIn: 0,
+                waiters: 0,
+                firstWaiters: [],
+            });
         });
     }
 
@@ -117,6 +123,21 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
             const keys = (await lock.list(null, pattern)).map(({ key }) => key);
             assert.sameMembers(keys, [...expected], pattern);
         }
+    });
+
+    test('inspect names the first ten waiters in order', async () => {
+        await lock.acquire(null, 'key');
+        const traceIds = Array.from({ length: 11 }, (_, index) => `request-${index}`);
+        for (const [index, traceId] of traceIds.entries()) {
+            rival.acquire(traceId, 'key', { timeout: Infinity }).catch(() => undefined);
+            await waitForWaiters(lock, 'key', index + 1);
+        }
+        const { firstWaiters } = await lock.inspect(null, 'key');
+        assert.deepEqual(
+            firstWaiters.map(({ traceId }) => traceId),
+            traceIds.slice(0, 10),
+        );
+        assert.hasAllKeys(firstWaiters[0], ['host', 'pid', 'traceId', 'mode', 'requestedAt']);
     });
 
     test('inspect describes the holder', async () => {

@@ -3,6 +3,7 @@ import { inspect } from 'node:util';
 import { assert } from 'chai';
 import { Context } from 'pip-services4-components-node';
 import type { LockHolder, RedisLock } from '../../src';
+import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
 import { assertRejects } from '../support/assertRejects';
 import { waitForWaiters } from '../support/lockState';
 import { openLock } from '../support/locks';
@@ -53,6 +54,16 @@ suite('Holder details', () => {
         test('name the request behind a lock that is nested in another', async () => {
             await lock.acquire(await lock.acquire('request-7', 'outer'), 'inner');
             assert.include((await holdersOf('inner'))[0], { traceId: 'request-7' });
+        });
+
+        test('do not count a reservation as a waiter', async () => {
+            const { holderId } = await lock.acquire(null, 'key');
+            lock.acquire('request-2', 'key', { timeout: Infinity }).catch(() => undefined);
+            await waitForWaiters(observer, 'key', 1);
+            const [, queueKey] = scriptKeysFor('key');
+            await redis.client.zadd(queueKey, -(Date.now() + TTL_MS), holderId);
+            const { waiters, firstWaiters } = await observer.inspect(null, 'key');
+            assert.deepEqual([waiters, firstWaiters.map(({ traceId }) => traceId)], [1, ['request-2']]);
         });
 
         test('keep the time of the request across renewals', async () => {
