@@ -1,23 +1,52 @@
-import type { ForeignHolder, LockHolder } from '../index';
+import { createHash } from 'node:crypto';
+import type { LockHolder, LockWaiter } from '../index';
+import { formatTable } from './output';
 
-export const HOLDER_HEADERS = ['MODE', 'HOST', 'PID', 'TRACE ID', 'REQUESTED'];
 export const EMPTY_CELL = '-';
 
-/** The cells under {@link HOLDER_HEADERS}. */
-export function holderCells(holder: LockHolder | ForeignHolder): string[] {
-    if (holder.foreign) return HOLDER_HEADERS.map((header) => (header === 'MODE' ? 'foreign' : EMPTY_CELL));
-    const { mode, host, pid, traceId, requestedAt } = holder;
-    return [mode, host, String(pid), traceId || EMPTY_CELL, formatPastTime(requestedAt)];
+/** With these limits a table fits 100 columns. They admit a UUID, and the name of a typical Kubernetes pod. */
+const MAX_TRACE_ID_WIDTH = 36;
+const MAX_HOST_WIDTH = 23;
+
+const SHORT_ID_LENGTH = 8;
+const CALLER_HEADERS = ['MODE', 'HOST', 'PID', 'TRACE ID'];
+
+/** Stands for a holder id in tables and in `release --holder`. Unlike that, it needs no quoting in a shell. */
+export function shortIdOf({ holderId }: LockHolder): string {
+    return createHash('sha256').update(holderId).digest('hex').slice(0, SHORT_ID_LENGTH);
 }
 
-/** Redis cannot tell whether a holder is renewing, so the remaining TTL is never shown without that caveat. */
-export function formatExpiry(expiresIn: number): string {
-    return expiresIn === Infinity ? 'never' : `in ${formatDuration(expiresIn)} unless renewed`;
+export function formatHolders(holders: readonly LockHolder[]): string {
+    const rows = holders.map((holder) => [shortIdOf(holder), formatAge(holder.acquiredAt), ...callerCells(holder)]);
+    return formatTable([['HOLDER', 'HELD', ...CALLER_HEADERS], ...rows]);
 }
 
-/** For example `2026-03-01T14:02:11Z (3m 5s ago)`. */
-function formatPastTime(time: Date): string {
-    return `${time.toISOString().replace(/\.\d+/, '')} (${formatDuration(Date.now() - time.getTime())} ago)`;
+export function formatWaiters(waiters: readonly LockWaiter[]): string {
+    const rows = waiters.map((waiter, index) => [
+        String(index + 1),
+        formatAge(waiter.requestedAt),
+        ...callerCells(waiter),
+    ]);
+    return formatTable([['WAITER', 'WAITING', ...CALLER_HEADERS], ...rows]);
+}
+
+function callerCells(caller: LockWaiter): string[] {
+    return [caller.mode, formatHost(caller), String(caller.pid), formatTraceId(caller)];
+}
+
+/** Replicas differ at the end of a pod's name, and at the beginning of a DNS name. */
+export function formatHost({ host }: LockWaiter): string {
+    const half = Math.floor(MAX_HOST_WIDTH / 2);
+    return host.length > MAX_HOST_WIDTH ? `${host.slice(0, half)}…${host.slice(-half)}` : host;
+}
+
+/** Keeps the beginning, which suffices to search a log. */
+export function formatTraceId({ traceId = EMPTY_CELL }: LockWaiter): string {
+    return traceId.length > MAX_TRACE_ID_WIDTH ? `${traceId.slice(0, MAX_TRACE_ID_WIDTH - 1)}…` : traceId;
+}
+
+export function formatAge(time: Date): string {
+    return formatDuration(Date.now() - time.getTime());
 }
 
 /** The two largest units, for example `45s`, `3m 5s` or `26h 10m`. */

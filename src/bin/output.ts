@@ -2,6 +2,7 @@ import { writeFileSync } from 'node:fs';
 
 const STDERR = 2;
 const COLUMN_GAP = '  ';
+const TERMINAL_WIDTH = 100;
 
 /** Prints a result to standard output. */
 export function print(text: string): void {
@@ -41,6 +42,22 @@ export function formatTable(rows: readonly (readonly string[])[]): string {
     }
     const lines = escaped.map((row) => row.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join(COLUMN_GAP));
     return lines.map((line) => line.trimEnd()).join('\n');
+}
+
+/** Like {@link formatTable}, but a first cell that would make the table too wide gets a line of its own. */
+export function formatLabeledTable(rows: readonly (readonly string[])[]): string {
+    const labels = rows.map(([label = '']) => escapeControls(label));
+    const lines = formatTable(rows.map((row) => row.slice(1))).split('\n');
+    const room = TERMINAL_WIDTH - COLUMN_GAP.length - longest(lines);
+    const width = longest(labels.filter((label, row) => row === 0 || label.length <= room));
+    const cells = labels.map((label) =>
+        label.length > width ? `${label}\n${' '.repeat(width)}` : label.padEnd(width),
+    );
+    return lines.map((line, row) => `${cells[row]}${COLUMN_GAP}${line}`).join('\n');
+}
+
+function longest(texts: readonly string[]): number {
+    return texts.reduce((length, text) => Math.max(length, text.length), 0);
 }
 
 /** Keys and trace ids are untrusted, and a terminal would obey control characters in them. The escapes are valid JSON. */

@@ -69,7 +69,7 @@ function declareRun(program: Command): Command {
 function declareList(program: Command): Command {
     return program
         .command('list')
-        .description('list held locks and their holders')
+        .description('list held locks, longest queues first')
         .argument('[pattern]', 'a glob pattern such as "order:*"', '*')
         .option('--json', 'print JSON')
         .action(async (pattern: string, options: ReportOptions) => {
@@ -80,7 +80,7 @@ function declareList(program: Command): Command {
 function declareInspect(program: Command): Command {
     return program
         .command('inspect')
-        .description('show who holds a key, and since when')
+        .description('show who holds a key, and who is waiting')
         .argument('<key>')
         .option('--json', 'print JSON')
         .action(async (key: string, options: ReportOptions) => {
@@ -93,7 +93,7 @@ function declareRelease(program: Command): Command {
         .command('release')
         .description('force-release a lock')
         .argument('<key>')
-        .addOption(new Option('--holder <id>', 'release only this holder id or owner').conflicts('force'))
+        .addOption(new Option('--holder <id>', 'release only this HOLDER from list, or this owner').conflicts('force'))
         .option('--force', 'also delete a value that this library did not write')
         .action(async (key: string, options: TargetOptions & ReleaseOptions) => {
             process.exitCode = await withStore(resolveTarget(options), (store) => release(store, key, options));

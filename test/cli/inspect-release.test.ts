@@ -1,14 +1,18 @@
-import { hostname } from 'node:os';
+import { randomUUID } from 'node:crypto';
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
+import { waitForWaiters } from '../support/lockState';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
-import { waitFor } from '../support/waitFor';
 import { Cli, runCli, uriOf } from './Cli';
 import type { CliResult } from './Cli';
 
-const REQUESTED = /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ \(\d+s ago\)/;
 const APPLICATION_DATA = 'session-secret';
+
+/** The holder id of a process that acquired its lock 26 hours ago. */
+function holderIdOf(host: string, traceId: string): string {
+    return `${host}:4194303:0123456789abcdef:1;at=${Date.now() - 26.5 * 3_600_000};trace=${traceId}`;
+}
 
 /** Parses the aligned table whose first header is given, by the positions of its headers. */
 function parseTable(output: string, firstHeader: string): Record<string, string>[] {
@@ -41,21 +45,28 @@ suite('redis-lock', () => {
     const writeForeignValue = (key: string): Promise<unknown> =>
         server.client.set(key, APPLICATION_DATA, 'PX', 600_000);
 
+    async function enqueue(traceId: string, key: string): Promise<void> {
+        const { waiters } = await lock.inspect(null, key);
+        lock.acquire(traceId, key).catch(() => undefined);
+        await waitForWaiters(lock, key, waiters + 1);
+    }
+
     suite('list', () => {
-        test('shows who holds a key, since when and for which request', async () => {
-            await lock.acquire('request-7', 'order:1');
-            lock.acquire(null, 'order:1').catch(() => undefined);
-            await waitFor(async () => (await lock.inspect(null, 'order:1')).waiters, 1);
+        test('shows who holds a key, for how long and for which request', async () => {
+            await server.client.set('order:1', holderIdOf('web-1', 'request-7'), 'PX', 600_000);
             const [row] = parseTable((await cli('list')).stdout, 'KEY');
-            const holder = { MODE: 'exclusive', HOST: hostname(), PID: String(process.pid), 'TRACE ID': 'request-7' };
-            assert.include(row, { KEY: 'order:1', ...holder, WAITERS: '1' });
-            assert.match(String(row?.['REQUESTED']), REQUESTED);
+            assert.include(row, { KEY: 'order:1', WAITERS: '0', HOST: 'web-1', 'TRACE ID': 'request-7' });
+            assert.match(String(row?.['HELD']), /^26h \d+m$/);
         });
 
-        test('qualifies the expiry, because the holder may renew', async () => {
-            await lock.acquire(null, 'order:1');
-            const [row] = parseTable((await cli('list')).stdout, 'KEY');
-            assert.match(String(row?.['EXPIRES']), /^in \d+m \d+s unless renewed$/);
+        test('puts the longest queues first', async () => {
+            await lock.acquire(null, ['a', 'b', 'c']);
+            for (const key of ['b', 'c', 'c']) await enqueue('waiter', key);
+            const rows = parseTable((await cli('list')).stdout, 'KEY');
+            assert.deepEqual(
+                rows.map((row) => `${row['KEY']} ${row['WAITERS']}`),
+                ['c 2', 'b 1', 'a 0'],
+            );
         });
 
         test('prints one aligned row per holder of each matching key, sorted by key', async () => {
@@ -65,8 +76,8 @@ suite('redis-lock', () => {
             await lock.acquire(null, 'user:1');
             const rows = parseTable((await cli('list', 'order:*')).stdout, 'KEY');
             assert.deepEqual(
-                rows.map((row) => `${row['KEY']} ${row['MODE']}`),
-                ['order:1 semaphore', 'order:long-key shared', 'order:long-key shared'],
+                rows.map((row) => row['KEY']),
+                ['order:1', 'order:long-key', 'order:long-key'],
             );
         });
 
@@ -79,7 +90,7 @@ suite('redis-lock', () => {
         test('escapes control characters', async () => {
             await lock.acquire(null, 'a\u001B[2J\nb');
             const [row] = parseTable((await cli('list')).stdout, 'KEY');
-            assert.include(row, { KEY: 'a\\u001b[2J\\u000ab', MODE: 'exclusive' });
+            assert.include(row, { KEY: 'a\\u001b[2J\\u000ab', WAITERS: '0' });
         });
 
         test('--json prints the locks as an array', async () => {
@@ -97,11 +108,41 @@ suite('redis-lock', () => {
         });
     });
 
+    for (const command of ['list', 'inspect', 'release']) {
+        test(`${command} fits 100 columns without shortening the key or a 32-character trace id`, async () => {
+            const [key, traceId] = [`order:${randomUUID()}`, 'f'.repeat(32)];
+            const holderId = holderIdOf('inventory-service-production-7d9f8b6c5d-x2x9z', traceId);
+            await server.client.set(key, holderId, 'PX', 600_000);
+            await enqueue('w'.repeat(128), key);
+            const { stdout } = await cli(command, key);
+            assert.isEmpty(stdout.split('\n').filter((line) => line.length > 100));
+            for (const part of [key, traceId, 'x2x9z']) assert.include(stdout, part);
+        });
+    }
+
     suite('inspect', () => {
-        test("shows the holder's request, owner and id", async () => {
-            const lease = await lock.acquire('request-7', 'order', { owner: 'job-1' });
-            const [row] = parseTable((await cli('inspect', 'order')).stdout, 'MODE');
-            assert.include(row, { 'TRACE ID': 'request-7', OWNER: 'job-1', 'HOLDER ID': lease.holderId });
+        test("shows the holder's process, request and owner, and since when it holds the lock", async () => {
+            await lock.acquire('request-7', 'order', { owner: 'job-1' });
+            const { stdout } = await cli('inspect', 'order');
+            const [row] = parseTable(stdout, 'HOLDER');
+            assert.include(row, { MODE: 'exclusive', PID: String(process.pid), 'TRACE ID': 'request-7' });
+            assert.include(stdout, `OWNER\n${row?.['HOLDER']}  job-1\n`);
+            assert.match(stdout, /^State: +held since \d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ \(.+ ago\)$/m);
+        });
+
+        test('qualifies the expiry, because the holder may renew', async () => {
+            await lock.acquire(null, 'order');
+            assert.match((await cli('inspect', 'order')).stdout, /^Expires: +in \d+m \d+s unless renewed$/m);
+        });
+
+        test('shows the waiters in order', async () => {
+            await lock.acquire(null, 'order');
+            for (const traceId of ['request-b', 'request-a']) await enqueue(traceId, 'order');
+            const rows = parseTable((await cli('inspect', 'order')).stdout, 'WAITER');
+            assert.deepEqual(
+                rows.map((row) => `${row['WAITER']} ${row['TRACE ID']}`),
+                ['1 request-b', '2 request-a'],
+            );
         });
 
         test('reports a free key', async () => {
@@ -133,7 +174,7 @@ suite('redis-lock', () => {
             await lock.acquire('request-1', 'order', { mode: 'shared' });
             await lock.acquire('request-2', 'order', { mode: 'shared' });
             const { stdout, exitCode } = await cli('release', 'order');
-            const traceIds = parseTable(stdout, 'MODE').map((row) => row['TRACE ID']);
+            const traceIds = parseTable(stdout, 'HOLDER').map((row) => row['TRACE ID']);
             assert.sameMembers(traceIds, ['request-1', 'request-2']);
             assert.strictEqual(exitCode, 0);
             assert.strictEqual(await server.client.exists('order'), 0);
@@ -154,6 +195,19 @@ suite('redis-lock', () => {
             const { holders } = await lock.inspect(null, 'order');
             assert.deepEqual(
                 holders.map((holder) => !holder.foreign && holder.owner),
+                ['healthy'],
+            );
+        });
+
+        test('--holder takes the short id that list prints', async () => {
+            for (const traceId of ['stuck', 'healthy']) await lock.acquire(traceId, 'order', { mode: 'shared' });
+            const rows = parseTable((await cli('list')).stdout, 'KEY');
+            const shortId = String(rows.find((row) => row['TRACE ID'] === 'stuck')?.['HOLDER']);
+            assert.match(shortId, /^[0-9a-f]{8}$/);
+            await cli('release', 'order', '--holder', shortId);
+            const { holders } = await lock.inspect(null, 'order');
+            assert.deepEqual(
+                holders.map((holder) => !holder.foreign && holder.traceId),
                 ['healthy'],
             );
         });

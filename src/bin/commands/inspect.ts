@@ -1,10 +1,8 @@
 import type { LockInfo, RedisLock } from '../../index';
 import { ExitCode } from '../exitCodes';
-import { EMPTY_CELL, formatExpiry, HOLDER_HEADERS, holderCells } from '../format';
+import { formatAge, formatDuration, formatHolders, formatWaiters, shortIdOf } from '../format';
 import { formatTable, print, printJson } from '../output';
 
-const RENEWAL_NOTE =
-    'A running holder usually renews its lock, so the expiry does not predict when it will be released.';
 const FOREIGN_NOTE =
     'This library did not write the value of this key, so it is not shown.\n' +
     'It is either a lock of another library or application data.';
@@ -17,21 +15,34 @@ export async function inspect(lock: RedisLock, key: string, options: { readonly 
     return ExitCode.OK;
 }
 
-function formatLock({ key, holders, waiters, expiresIn }: LockInfo): string {
-    const summarize = (state: string, expiry: string): string =>
-        formatTable([
-            ['Key:', key],
-            ['State:', state],
-            ['Expires:', expiry],
-            ['Waiters:', String(waiters)],
-        ]);
-    if (holders.length === 0) return summarize('free', EMPTY_CELL);
+function formatLock({ key, holders, waiters, firstWaiters, expiresIn }: LockInfo): string {
+    const ownHolders = holders.filter((holder) => !holder.foreign);
+    const summary = [['Key:', key]];
+    const details: string[] = [];
+    if (holders.length === 0) {
+        summary.push(['State:', 'free']);
+    } else if (ownHolders.length === 0) {
+        summary.push(['State:', 'held by a foreign holder'], ['Expires:', formatExpiry(expiresIn)]);
+        details.push(FOREIGN_NOTE);
+    } else {
+        const since = ownHolders.map(({ acquiredAt }) => acquiredAt).reduce((a, b) => (a < b ? a : b));
+        summary.push(['State:', `held since ${formatPastTime(since)}`], ['Expires:', formatExpiry(expiresIn)]);
+        details.push(formatHolders(ownHolders));
+        const owners = ownHolders.flatMap((holder) => (holder.owner ? [[shortIdOf(holder), holder.owner]] : []));
+        if (owners.length > 0) details.push(formatTable([['HOLDER', 'OWNER'], ...owners]));
+    }
+    const isCut = waiters > firstWaiters.length;
+    summary.push(['Waiters:', isCut ? `${waiters} (the first ${firstWaiters.length} are shown)` : String(waiters)]);
+    if (firstWaiters.length > 0) details.push(formatWaiters(firstWaiters));
+    return [formatTable(summary), ...details].join('\n\n');
+}
 
-    const rows = holders.flatMap((holder) =>
-        holder.foreign ? [] : [[...holderCells(holder), holder.owner || EMPTY_CELL, holder.holderId]],
-    );
-    const expiry = formatExpiry(expiresIn);
-    if (rows.length === 0) return [summarize('held by a foreign holder', expiry), FOREIGN_NOTE].join('\n\n');
-    const table = formatTable([[...HOLDER_HEADERS, 'OWNER', 'HOLDER ID'], ...rows]);
-    return [summarize('held', expiry), table, RENEWAL_NOTE].join('\n\n');
+/** Redis cannot tell whether a holder is renewing, so the remaining TTL is never shown without that caveat. */
+function formatExpiry(expiresIn: number): string {
+    return expiresIn === Infinity ? 'never' : `in ${formatDuration(expiresIn)} unless renewed`;
+}
+
+/** For example `2026-03-01T14:02:11Z (3m 5s ago)`. */
+function formatPastTime(time: Date): string {
+    return `${time.toISOString().replace(/\.\d+/, '')} (${formatAge(time)} ago)`;
 }

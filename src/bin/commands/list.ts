@@ -1,23 +1,32 @@
 import type { LockInfo, RedisLock } from '../../index';
 import { ExitCode } from '../exitCodes';
-import { formatExpiry, HOLDER_HEADERS, holderCells } from '../format';
-import { formatTable, print, printJson } from '../output';
+import { formatAge, formatHost, formatTraceId, shortIdOf } from '../format';
+import { formatLabeledTable, print, printJson } from '../output';
 
 const FOREIGN_LOCKS_NOTE =
-    'Locks of other libraries, such as pip-services4-redis-node, look like ordinary data and are not listed.\n' +
+    'Locks of other libraries, such as pip-services4-redis-node, look like data and are not listed.\n' +
     'Check a specific key with "redis-lock inspect KEY".';
 
-/** Prints the held locks whose keys match a glob pattern, one row per holder. */
+/** Prints the held locks whose keys match a glob pattern, one row per holder, longest queues first. */
 export async function list(lock: RedisLock, pattern: string, options: { readonly json?: boolean }): Promise<number> {
-    const locks = (await lock.list(null, pattern)).sort((a, b) => a.key.localeCompare(b.key));
+    const locks = (await lock.list(null, pattern)).sort((a, b) => b.waiters - a.waiters || a.key.localeCompare(b.key));
     if (options.json) printJson(locks);
     else print(`${locks.length > 0 ? formatLocks(locks) : `No locks match "${pattern}".`}\n\n${FOREIGN_LOCKS_NOTE}`);
     return ExitCode.OK;
 }
 
 function formatLocks(locks: readonly LockInfo[]): string {
-    const rows = locks.flatMap(({ key, holders, waiters, expiresIn }) =>
-        holders.map((holder) => [key, ...holderCells(holder), String(waiters), formatExpiry(expiresIn)]),
+    const rows = locks.flatMap(({ key, holders, waiters }) =>
+        holders
+            .filter((holder) => !holder.foreign)
+            .map((holder) => [
+                key,
+                String(waiters),
+                formatAge(holder.acquiredAt),
+                shortIdOf(holder),
+                formatHost(holder),
+                formatTraceId(holder),
+            ]),
     );
-    return formatTable([['KEY', ...HOLDER_HEADERS, 'WAITERS', 'EXPIRES'], ...rows]);
+    return formatLabeledTable([['KEY', 'WAITERS', 'HELD', 'HOLDER', 'HOST', 'TRACE ID'], ...rows]);
 }

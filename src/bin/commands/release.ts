@@ -5,11 +5,11 @@ import { parseHolderId } from '../../store/holderId';
 import { forcedRelease } from '../../store/LockStore';
 import type { LockStore } from '../../store/LockStore';
 import { ExitCode } from '../exitCodes';
-import { HOLDER_HEADERS, holderCells } from '../format';
-import { formatTable, print, printMessage } from '../output';
+import { formatHolders, shortIdOf } from '../format';
+import { print, printMessage } from '../output';
 
 export interface ReleaseOptions {
-    /** A holder id or an owner. */
+    /** A short id from `list`, a holder id or an owner. */
     readonly holder?: string;
     readonly force?: boolean;
 }
@@ -28,8 +28,8 @@ export async function release(store: LockStore, key: string, options: ReleaseOpt
     }
 
     if (options.holder !== undefined) {
-        const selected = ownHolders.filter(
-            ({ holderId, owner }) => holderId === options.holder || owner === options.holder,
+        const selected = ownHolders.filter((holder) =>
+            [shortIdOf(holder), holder.holderId, holder.owner].includes(options.holder),
         );
         if (selected.length === 0) return fail(`Lock "${key}" is not held by that holder or owner.`);
         return releaseHolders(store, key, selected);
@@ -40,12 +40,12 @@ export async function release(store: LockStore, key: string, options: ReleaseOpt
 }
 
 async function releaseHolders(store: LockStore, key: string, holders: readonly LockHolder[]): Promise<number> {
-    const rows: string[][] = [];
+    const released: LockHolder[] = [];
     for (const holder of holders) {
-        if (await forceRelease(store, key, { holderId: holder.holderId })) rows.push(holderCells(holder));
+        if (await forceRelease(store, key, { holderId: holder.holderId })) released.push(holder);
     }
-    if (rows.length === 0) print(`Lock "${key}" was released in the meantime.`);
-    else print(`Released lock "${key}" from:\n\n${formatTable([HOLDER_HEADERS, ...rows])}`);
+    if (released.length === 0) print(`Lock "${key}" was released in the meantime.`);
+    else print(`Released lock "${key}" from:\n\n${formatHolders(released)}`);
     return ExitCode.OK;
 }
 
