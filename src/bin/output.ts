@@ -1,4 +1,5 @@
 import { writeFileSync } from 'node:fs';
+import { createInterface } from 'node:readline';
 
 const STDERR = 2;
 const COLUMN_GAP = '  ';
@@ -22,6 +23,15 @@ export function printJson(value: unknown): void {
 export function printMessage(message: string): void {
     const redacted = message.replace(/(password=).*/is, '$1***').replace(/\/\/(?!user:password@host).*@/s, '//***@');
     writeStderr(`redis-lock: ${escapeControls(redacted)}\n`);
+}
+
+/** Asks a question on standard error. Anything but a yes, including the end of the input, is a no. */
+export async function confirm(question: string): Promise<boolean> {
+    writeStderr(`${question} [y/N] `);
+    const lines = createInterface({ input: process.stdin });
+    const answer = await lines[Symbol.asyncIterator]().next();
+    lines.close();
+    return answer.done !== true && /^y(es)?$/i.test(answer.value.trim());
 }
 
 /** Avoids `process.stderr`, which makes a pipe non-blocking. A child process that shares it would then lose output. */

@@ -4,6 +4,7 @@ import type { RedisLock } from '../../src';
 import { waitForWaiters } from '../support/lockState';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
+import { waitFor } from '../support/waitFor';
 import { Cli, runCli, uriOf } from './Cli';
 import type { CliResult } from './Cli';
 
@@ -178,6 +179,51 @@ suite('redis-lock', () => {
             assert.sameMembers(traceIds, ['request-1', 'request-2']);
             assert.strictEqual(exitCode, 0);
             assert.strictEqual(await server.client.exists('order'), 0);
+        });
+
+        test('says that the holder may still be running', async () => {
+            await lock.acquire(null, 'order', { owner: 'job-1' });
+            await writeForeignValue('old');
+            assert.include((await cli('release', 'order', '--holder', 'job-1')).stdout, 'may still be running');
+            assert.include((await cli('release', 'old', '--force')).stdout, 'may still be running');
+        });
+
+        suite('on a terminal', () => {
+            async function startUntilQuestion(): Promise<Cli> {
+                const release = new Cli(['release', 'order'], { uri: uriOf(server), terminal: true });
+                await waitFor(() => release.stdout.includes('[y/N]'));
+                return release;
+            }
+
+            for (const [description, input, exitCode] of [
+                ['releases an unnamed holder after a yes', 'y\n', 0],
+                ['keeps the lock after an empty answer', '\n', 1],
+                ['keeps the lock after Ctrl-D', '\u0004', 1],
+            ] as const) {
+                test(description, async () => {
+                    await lock.acquire(null, 'order');
+                    const release = await startUntilQuestion();
+                    release.write(input);
+                    assert.strictEqual(await release.exited, exitCode);
+                    assert.strictEqual(await server.client.exists('order'), exitCode);
+                });
+            }
+
+            test('spares a holder that took over while the question was open', async () => {
+                const first = await lock.acquire(null, 'order');
+                const release = await startUntilQuestion();
+                await first.release();
+                const second = await lock.acquire(null, 'order');
+                release.write('y\n');
+                await release.exited;
+                assert.strictEqual(await server.client.get('order'), second.holderId);
+            });
+
+            test('releases a named holder without asking', async () => {
+                await lock.acquire(null, 'order', { owner: 'job-1' });
+                await runCli(['release', 'order', '--holder', 'job-1'], { uri: uriOf(server), terminal: true });
+                assert.strictEqual(await server.client.exists('order'), 0);
+            });
         });
 
         test('succeeds on a free key', async () => {

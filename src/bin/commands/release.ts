@@ -1,3 +1,4 @@
+import { isatty } from 'node:tty';
 import { validateKey } from '../../keys';
 import { forceRelease, inspectLock } from '../../lock/administration';
 import type { LockHolder } from '../../lock/LockInfo';
@@ -6,7 +7,10 @@ import { forcedRelease } from '../../store/LockStore';
 import type { LockStore } from '../../store/LockStore';
 import { ExitCode } from '../exitCodes';
 import { formatHolders, shortIdOf } from '../format';
-import { print, printMessage } from '../output';
+import { confirm, print, printMessage } from '../output';
+
+const STDIN = 0;
+const STILL_RUNNING_NOTE = 'The holder may still be running beside the next one. Stop its process if you can.';
 
 export interface ReleaseOptions {
     /** A short id from `list`, a holder id or an owner. */
@@ -34,9 +38,17 @@ export async function release(store: LockStore, key: string, options: ReleaseOpt
         if (selected.length === 0) return fail(`Lock "${key}" is not held by that holder or owner.`);
         return releaseHolders(store, key, selected);
     }
-    if (ownHolders.length > 0) return releaseHolders(store, key, ownHolders);
-    print(`Lock "${key}" is not held.`);
-    return ExitCode.OK;
+    if (ownHolders.length === 0) {
+        print(`Lock "${key}" is not held.`);
+        return ExitCode.OK;
+    }
+    if (isatty(STDIN)) {
+        print(`Lock "${key}" is held by:\n\n${formatHolders(ownHolders)}\n`);
+        const question = 'A release does not stop the holder, so two may then run at once. Release it?';
+        if (!(await confirm(question))) return fail('Nothing was released.');
+    }
+    // A holder that has taken over while the question was open keeps its lock.
+    return releaseHolders(store, key, ownHolders);
 }
 
 async function releaseHolders(store: LockStore, key: string, holders: readonly LockHolder[]): Promise<number> {
@@ -45,7 +57,7 @@ async function releaseHolders(store: LockStore, key: string, holders: readonly L
         if (await forceRelease(store, key, { holderId: holder.holderId })) released.push(holder);
     }
     if (released.length === 0) print(`Lock "${key}" was released in the meantime.`);
-    else print(`Released lock "${key}" from:\n\n${formatHolders(released)}`);
+    else print(`Released lock "${key}" from:\n\n${formatHolders(released)}\n\n${STILL_RUNNING_NOTE}`);
     return ExitCode.OK;
 }
 
@@ -59,7 +71,7 @@ async function deleteForeignLock(store: LockStore, key: string): Promise<number>
     if (value === undefined || !(await store.release(forcedRelease(key, value)))) {
         return fail(`Key "${key}" was not deleted: its value has changed, or is too large to be a lock.`);
     }
-    print(`Deleted the foreign lock "${key}".`);
+    print(`Deleted the foreign lock "${key}".\n\n${STILL_RUNNING_NOTE}`);
     return ExitCode.OK;
 }
 
