@@ -1,9 +1,14 @@
 /** Installs the packed package, and compiles and runs the documentation's code blocks against it. */
+import { execFileSync } from 'node:child_process';
+import { cpSync, existsSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { assert } from 'chai';
+import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
 import { ConsumerProject } from './ConsumerProject';
 import * as fixtures from './fixtures';
-import { blocksOf, PAGES, read } from './pages';
+import { blocksOf, PAGES, read, ROOT } from './pages';
 
 const MAX_UNPACKED_BYTES = 750_000;
 const PUBLISHED_FILE =
@@ -110,8 +115,18 @@ suite('Packed package', () => {
         assert.isBelow(project.tarball.unpackedSize, MAX_UNPACKED_BYTES);
     });
 
-    test('has the file name that the README installs', () => {
-        assert.include(read('README.md'), `npm install ./${project.tarball.filename}\n`);
+    // It is the only script that npm runs when it installs from a git address.
+    test('is built from a fresh checkout by the prepare script', () => {
+        const checkout = mkdtempSync(join(tmpdir(), 'docs-checkout-'));
+        afterTest(() => rmSync(checkout, { recursive: true }));
+        for (const name of ['package.json', 'tsconfig.json', 'tsconfig.package.json', 'src']) {
+            cpSync(join(ROOT, name), join(checkout, name), { recursive: true });
+        }
+        symlinkSync(join(ROOT, 'node_modules'), join(checkout, 'node_modules'));
+        execFileSync('npm', ['run', 'prepare'], { cwd: checkout });
+        for (const name of ['index.js', 'index.d.ts', 'bin/redis-lock.js']) {
+            assert.isTrue(existsSync(join(checkout, 'obj/src', name)), name);
+        }
     });
 
     test("runs the README's first example", () => {
