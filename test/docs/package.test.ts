@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { assert } from 'chai';
 import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
@@ -12,7 +12,7 @@ import { blocksOf, PAGES, read, ROOT } from './pages';
 
 const MAX_UNPACKED_BYTES = 750_000;
 const PUBLISHED_FILE =
-    /^(obj\/src\/.+\.(js|d\.ts)|(config|docs)\/[\w-]+\.(yml|md|svg)|(README|CHANGELOG)\.md|LICENSE|package\.json)$/;
+    /^(obj\/src\/.+\.(js|d\.ts)|(config|docs)\/[\w-]+\.(yml|md|svg)|examples\/.+\.(ts|md)|(README|CHANGELOG|CONTRIBUTING)\.md|LICENSE|package\.json)$/;
 
 /** A block that starts with `// name.ts` is a complete file. Any other is a snippet, which runs inside a function. */
 const FILE_HEADER = /^\/\/ (\w+\.ts)\n/;
@@ -113,6 +113,18 @@ suite('Packed package', () => {
         );
         assert.includeMembers(paths, ['obj/src/index.d.ts', 'obj/src/store/MemoryStore.d.ts', 'docs/api.md']);
         assert.isBelow(project.tarball.unpackedSize, MAX_UNPACKED_BYTES);
+    });
+
+    test('contains every file that its pages link to', () => {
+        const paths = project.tarball.files.map(({ path }) => path);
+        const targets = PAGES.flatMap((page) =>
+            [...read(page).matchAll(/\]\((?!https:)([^)#]+)/g)].map(([, link = '']) => join(dirname(page), link)),
+        );
+        const isPacked = (target: string): boolean => paths.some((path) => `${path}/`.startsWith(`${target}/`));
+        assert.deepEqual(
+            targets.filter((target) => !isPacked(target)),
+            [],
+        );
     });
 
     // It is the only script that npm runs when it installs from a git address.
