@@ -1,18 +1,18 @@
 /** Runs the leader election recipe as printed, with a job that is still running when the leader resigns. */
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { compileFunction } from 'node:vm';
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 import { blocksOf } from './pages';
+import { runRecipe } from './runRecipe';
 
 type Job = (signal: AbortSignal) => Promise<void>;
 
 /** Runs the recipe's `open` part, and its `close` part as soon as the job has started. */
-async function runRecipe(lock: RedisLock, job: Job): Promise<void> {
+async function runElection(lock: RedisLock, job: Job): Promise<void> {
     const recipe = blocksOf('docs/recipes.md', 'ts').find((block) => block.includes('.campaign(')) ?? assert.fail();
     const [open, close = assert.fail()] = recipe.replaceAll(/^import .*/gm, '').split('// In its close():');
     let hasStarted = false;
@@ -21,8 +21,7 @@ async function runRecipe(lock: RedisLock, job: Job): Promise<void> {
         return job(signal);
     };
     const scope = { lock, context: null, sleep, scheduler: { runDueJobs }, started: () => waitFor(() => hasStarted) };
-    const body = `return (async () => { ${open}; await started(); ${close} })();`;
-    await Reflect.apply(compileFunction(body, Object.keys(scope)), undefined, Object.values(scope));
+    await runRecipe(`${open}; await started(); ${close}`, scope);
 }
 
 suite('The leader election recipe', () => {
@@ -36,7 +35,7 @@ suite('The leader election recipe', () => {
             const server = await RedisServer.start();
             const lock = await openLock(server.settings);
             let holdersAtEnd: number | undefined;
-            await runRecipe(lock, async (signal) => {
+            await runElection(lock, async (signal) => {
                 await once(signal, 'abort');
                 // A release that did not wait for the job would precede the second request on this connection.
                 await lock.inspect(null, 'scheduler');

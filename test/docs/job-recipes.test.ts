@@ -1,0 +1,83 @@
+/** Runs the recipes for jobs as printed, as plain JavaScript. */
+import { assert } from 'chai';
+import { isLockError } from '../../src';
+import type { RedisLock } from '../../src';
+import { ACQUIRE } from '../../src/store/scripts';
+import { assertRejects } from '../support/assertRejects';
+import { openLock } from '../support/locks';
+import { RedisServer } from '../support/RedisServer';
+import { TcpProxy } from '../support/TcpProxy';
+import { waitFor } from '../support/waitFor';
+import { recipeWith, runRecipe } from './runRecipe';
+
+const CLOSED_PORT = 1;
+
+suite('Job recipes', () => {
+    let redis: RedisServer;
+    let proxy: TcpProxy;
+    let lock: RedisLock;
+    let runs: number;
+    let retries: number;
+
+    suiteSetup(async () => {
+        redis = await RedisServer.startForSuite();
+        await redis.client.script('LOAD', ACQUIRE.text);
+        // After losing its connection, a client takes no lock from a server that has only just started.
+        await waitFor(async () => /uptime_in_seconds:([3-9]|\d\d)/.test(await redis.client.info('server')));
+    });
+    suiteTeardown(() => redis.stop());
+
+    setup(async () => {
+        await redis.client.flushall();
+        proxy = await TcpProxy.start(redis.port);
+        lock = await openLock({ ...proxy.settings, 'options.command_timeout': 500 });
+        [runs, retries] = [0, 0];
+    });
+
+    /** An outage ends when the recipe first sleeps, and the recipe's clock stands still, unless `scope` overrides that. */
+    function run(recipe: string, scope: object = {}): Promise<unknown> {
+        const job = (): number => runs++;
+        const sleep = (): void => {
+            retries++;
+            proxy.redirect(redis.port);
+        };
+        const application = { lock, context: null, reports: { send: job }, importer: { run: job } };
+        const code = recipeWith('function retryOutage') + recipeWith(recipe);
+        return runRecipe(code, { ...application, isLockError, sleep, Date: { now: () => 0 }, ...scope });
+    }
+
+    function startOutage(): void {
+        proxy.redirect(CLOSED_PORT);
+        proxy.disconnect();
+    }
+
+    suite('a scheduled job', () => {
+        test('runs once despite an outage at the tick and a late host', async () => {
+            startOutage();
+            await run('nightly-report');
+            await run('nightly-report', { lock: await openLock(redis.settings) });
+            assert.isAbove(retries, 0);
+            assert.strictEqual(runs, 1);
+        });
+
+        test('runs on the host whose grant was lost in an outage, which the others have skipped', async () => {
+            proxy.redirect(CLOSED_PORT);
+            proxy.resetOnReplyTo(ACQUIRE.sha);
+            await run('nightly-report');
+            assert.isAbove(retries, 0);
+            assert.strictEqual(runs, 1);
+        });
+
+        test('reports an outage that outlasts the retries', async () => {
+            startOutage();
+            let now = 0;
+            const scope = { sleep: () => (now += 15_000), Date: { now: () => now } };
+            await assertRejects(run('nightly-report', scope), 'CONNECTION_FAILED');
+        });
+
+        test('does not retry once the client is closed', async () => {
+            await lock.close(null);
+            await assertRejects(run('nightly-report'), 'CLOSED');
+        });
+    });
+});

@@ -1,0 +1,15 @@
+import { compileFunction } from 'node:vm';
+import { assert } from 'chai';
+import { blocksOf } from './pages';
+
+/** Returns the `js` recipe that contains a text, without its imports and `export` keywords. */
+export function recipeWith(text: string): string {
+    const recipe = blocksOf('docs/recipes.md', 'js').find((block) => block.includes(text)) ?? assert.fail(text);
+    return recipe.replaceAll(/^(import .*|export )/gm, '');
+}
+
+/** Runs uncompiled code as the body of an async function, with the properties of `scope` as variables. */
+export async function runRecipe(code: string, scope: object): Promise<unknown> {
+    const run = compileFunction(`return (async () => { ${code} })();`, Object.keys(scope));
+    return (await Reflect.apply(run, undefined, Object.values(scope))) as unknown;
+}
