@@ -24,8 +24,6 @@ async function workOn(id: number, options?: Cancellable): Promise<{ id: number }
 
 async function post(_account: number, _amount: number, _fencingToken: number): Promise<void> {}
 
-const jobs: Job[] = [];
-
 export const context = Context.fromTraceId('docs');
 export const request: { signal: AbortSignal } = { signal: new AbortController().signal };
 export const batches = [[1], [2]];
@@ -33,10 +31,9 @@ export const batches = [[1], [2]];
 export const accounts = { debit: post, credit: post };
 export const cache = { refresh: work };
 export const catalog = { read: work, rebuild: work };
-export const importer = { run: work };
 export const mailer = { sendReminder: workOn };
 export const orders = { load: workOn, ship: workOn, cancel: workOn };
-export const reports = { export: work, send: work };
+export const reports = { export: work };
 export const scheduler = { runDueJobs: (signal: AbortSignal) => work({ signal }) };
 export const worker = { close: work };
 
@@ -51,7 +48,4 @@ export const database = {
     query: async (_sql: string, _values: unknown[]) => ({ rows: [{ balance: 100 }], rowCount: 1 }),
 };
 
-export const queue = {
-    add: async (job: Job) => jobs.push(job),
-    take: async () => jobs.shift() ?? Promise.reject(new Error('No job was queued.')),
-};
+export const queue = { add: async (_job: Job) => {} };

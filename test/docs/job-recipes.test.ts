@@ -2,7 +2,7 @@
 import { assert } from 'chai';
 import { isLockError } from '../../src';
 import type { RedisLock } from '../../src';
-import { ACQUIRE } from '../../src/store/scripts';
+import { ACQUIRE, TRANSFER } from '../../src/store/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
@@ -21,7 +21,7 @@ suite('Job recipes', () => {
 
     suiteSetup(async () => {
         redis = await RedisServer.startForSuite();
-        await redis.client.script('LOAD', ACQUIRE.text);
+        for (const { text } of [ACQUIRE, TRANSFER]) await redis.client.script('LOAD', text);
         // After losing its connection, a client takes no lock from a server that has only just started.
         await waitFor(async () => /uptime_in_seconds:([3-9]|\d\d)/.test(await redis.client.info('server')));
     });
@@ -79,5 +79,16 @@ suite('Job recipes', () => {
             await lock.close(null);
             await assertRejects(run('nightly-report'), 'CLOSED');
         });
+    });
+
+    test('a queued job that is delivered twice runs once, although the reply to resume is lost', async () => {
+        const job = { key: 'import:42', owner: 'job-1' };
+        await lock.acquire(null, job.key, { owner: job.owner, ttl: 600_000, autoRenew: false });
+        proxy.redirect(CLOSED_PORT);
+        proxy.resetOnReplyTo(TRANSFER.sha);
+        await run('lock.resume(', { job });
+        await run('lock.resume(', { job });
+        assert.isAbove(retries, 0);
+        assert.strictEqual(runs, 1);
     });
 });
