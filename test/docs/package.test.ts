@@ -51,6 +51,43 @@ void lockProvider.useFactory().then((lock) => {
 });
 `;
 
+/** Stands in for pip-services4-http-node. As there, `close` does not wait for requests in flight. */
+const HTTP_PACKAGE = {
+    'package.json': '{ "main": "index.js" }',
+    'index.js': `exports.HttpEndpoint = class {
+        #server = require('node:http').createServer();
+        getServer() { return this.#server; }
+        isOpen() { return this.#server !== null; }
+        async close() { this.#server?.close(); this.#server = null; }
+    };`,
+    'index.d.ts': `export declare class HttpEndpoint {
+        getServer(): import('node:http').Server;
+        isOpen(): boolean;
+        close(context: unknown): Promise<void>;
+    }`,
+};
+
+/** Closes the toolkit's endpoint while a request is in flight, and again afterwards. */
+const RUN_HTTP_ENDPOINT = `
+import { get } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { Descriptor } from 'pip-services4-components-node';
+import type { HttpEndpoint } from 'pip-services4-http-node';
+import { drainingHttpFactory } from './drainingHttpFactory.js';
+
+const endpoint: HttpEndpoint = drainingHttpFactory.create(Descriptor.fromString('pip-services:endpoint:http:default:1.0'));
+const server = endpoint.getServer().on('request', (_, response) => {
+    void endpoint.close(null).then(() => endpoint.close(null)).then(() => console.log('closed'));
+    setImmediate(() => {
+        console.log('responded');
+        response.end();
+    });
+});
+server.listen(0, '127.0.0.1', () => {
+    get({ host: '127.0.0.1', port: (server.address() as AddressInfo).port, agent: false }, (response) => response.resume());
+});
+`;
+
 /** Runs each snippet with a lock client of its own. */
 const RUN_SNIPPETS = `
 import { lockProvider } from './AppLock.js';
@@ -98,6 +135,9 @@ suite('Packed package', () => {
         project.write('fixtures.ts', read('test/docs/fixtures.ts'));
         project.write('runSnippets.ts', RUN_SNIPPETS);
         project.write('runHttpServer.ts', RUN_HTTP_SERVER);
+        project.write('runHttpEndpoint.ts', RUN_HTTP_ENDPOINT);
+        for (const [name, text] of Object.entries(HTTP_PACKAGE))
+            project.write(`node_modules/pip-services4-http-node/${name}`, text);
     });
 
     suiteTeardown(async () => {
@@ -161,6 +201,10 @@ suite('Packed package', () => {
 
             test("runs the README's container service through discovery", () => {
                 assert.include(project.node('out/main.js'), 'Charging order 42\n');
+            });
+
+            test('the HttpEndpoint recipe closes only after the request in flight', () => {
+                assert.strictEqual(project.node('out/runHttpEndpoint.js'), 'responded\nclosed\n');
             });
 
             test('the HTTP shutdown recipe closes the lock client even if a response never ends', () => {
