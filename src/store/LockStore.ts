@@ -64,9 +64,10 @@ export interface LockStore {
     /**
      * Extends a lock to at least `ttl`. Never shortens it.
      *
+     * @param hasWaited whether the holder was queued, so that the store has a record of its grant to keep
      * @returns false if the holder has lost the lock
      */
-    renew(key: string, holderId: string, ttl: number): Promise<boolean>;
+    renew(key: string, holderId: string, ttl: number, hasWaited?: boolean): Promise<boolean>;
 
     /**
      * Releases a lock, a reservation or a position in the wait queue. After a transient error, the store keeps

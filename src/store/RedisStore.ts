@@ -13,7 +13,7 @@ import { POLL_INTERVAL_MS } from './LockStore';
 import type { AcquireReply, Contended, LockStore, Release, StoredLock, StoreListener } from './LockStore';
 import { probeOptions, probeScripts } from './probes';
 import { ReleaseQueue } from './ReleaseQueue';
-import { ACQUIRE, CHANNEL_PREFIX, INSPECT, RELEASE, RENEW, SHARED_VALUE, TRANSFER } from './scripts';
+import { ACQUIRE, CHANNEL_PREFIX, EXTEND_KEY, INSPECT, RELEASE, RENEW, SHARED_VALUE, TRANSFER } from './scripts';
 import type { ContendedReply, GraceReply, InspectReply } from './scripts';
 
 /** A waiter polls this much later for each waiter ahead of it, so that a long queue does not flood Redis. */
@@ -108,13 +108,15 @@ export class RedisStore implements LockStore {
         return (await this.#releases.request(key, holderId, send, isSuccess)) || undefined;
     }
 
-    async renew(key: string, holderId: string, ttl: number): Promise<boolean> {
+    async renew(key: string, holderId: string, ttl: number, hasWaited = false): Promise<boolean> {
         const args = [holderId, ttl, ...this.#gracePeriod.reclaimArguments()];
         const allKeys = this.#keysFor(key);
         // A script with a single key also works while its Cluster slot is being migrated.
         const keys = permitsOf(holderId) === 1 ? [allKeys[0]] : allKeys;
         const send = (): Promise<unknown> => this.#connection.runReplicated(RENEW, keys, args, isSuccess);
-        return (await this.#releases.request(key, holderId, send, isSuccess)) === 1;
+        const renewal = this.#releases.request(key, holderId, send, isSuccess);
+        if (hasWaited && keys !== allKeys) this.#connection.run(EXTEND_KEY, allKeys.slice(-1), [ttl]).catch(() => 0);
+        return (await renewal) === 1;
     }
 
     release(release: Release): Promise<boolean> {
@@ -124,9 +126,12 @@ export class RedisStore implements LockStore {
     async inspect(key: string): Promise<StoredLock> {
         const send = (): Promise<unknown> => this.#connection.run(INSPECT, this.#keysFor(key), []);
         const reply = await this.#releases.request(key, undefined, send, () => false);
-        const [pttl, waiters, holderIds, firstWaiterIds] = reply as InspectReply;
+        const [pttl, waiters, holderIds, firstWaiterIds, times] = reply as InspectReply;
         const expiresIn = pttl === -1 ? Infinity : Math.max(pttl, 0);
-        return { holderIds, acquiredAt: new Map(), expiresIn, waiters, firstWaiterIds };
+        const acquiredAt = new Map<string, number>();
+        for (let index = 0; index < times.length; index += 2)
+            acquiredAt.set(times[index] ?? '', Number(times[index + 1]));
+        return { holderIds, acquiredAt, expiresIn, waiters, firstWaiterIds };
     }
 
     async list(pattern: string): Promise<string[]> {

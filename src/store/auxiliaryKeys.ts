@@ -1,7 +1,13 @@
 import { RESERVED_MARKER } from '../keys';
 
 /** The Redis keys of one lock, in the order in which the scripts expect them. */
-export type ScriptKeys = readonly [lockKey: string, queueKey: string, holdersKey: string, standbyKey: string];
+export type ScriptKeys = readonly [
+    lockKey: string,
+    queueKey: string,
+    holdersKey: string,
+    standbyKey: string,
+    acquiredKey: string,
+];
 
 const HASH_TAG = /^[^{]*\{[^}]+\}/;
 
@@ -16,7 +22,7 @@ export function scriptKeysFor(lockKey: string): ScriptKeys {
         lockKey.includes('{') && HASH_TAG.test(lockKey)
             ? `${lockKey}:${RESERVED_MARKER}`
             : `${lockKey}:${RESERVED_MARKER}:{${lockKey}}`;
-    return [lockKey, `${base}:queue`, `${base}:holders`, `${base}:standby`];
+    return [lockKey, `${base}:queue`, `${base}:holders`, `${base}:standby`, `${base}:acquired`];
 }
 
 /** Whether the key has braces that form no hash tag, so that no auxiliary key can share its hash slot. */

@@ -9,6 +9,10 @@
  *   KEYS[3]  holdersKey  The holders of a shared lock or semaphore: a sorted set scored by expiry time in ms. It
  *                        also lists an exclusive holder with an owner whose lock is released but retained.
  *   KEYS[4]  standbyKey  `<nonce> <TTL> <holder id>` of the first waiter, for STANDBY_TTL_MS after its last poll.
+ *   KEYS[5]  acquiredKey The holders that had to wait: a sorted set scored by the time of their grant in ms. It expires
+ *                        with the lock key, and serves only `inspect`.
+ *
+ * An acquire that does not queue passes only the first three.
  *
  * Rules for changing the scripts:
  *
@@ -53,7 +57,7 @@ end
 
 /** Each script includes these after its uncontended fast path, which therefore does not pay for defining them. */
 const HELPERS = `
-local lockKey, queueKey, holdersKey, standbyKey = KEYS[1], KEYS[2], KEYS[3], KEYS[4]
+local lockKey, queueKey, holdersKey, standbyKey, acquiredKey = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local SHARED_VALUE = '${SHARED_VALUE}'
 local RESERVATION_TTL_MS = ${RESERVATION_TTL_MS}
 -- Bounds the work of one script. Each claimed reservation makes another, so all eligible waiters are admitted.
@@ -73,6 +77,7 @@ local lockValue = redis.call('get', lockKey)
 local function setLock(value, ttl)
     lockValue = ttl > 0 and value
     if lockValue then redis.call('set', lockKey, value, 'px', ttl) else redis.call('del', lockKey) end
+    if acquiredKey then redis.call('pexpire', acquiredKey, ttl) end
 end
 
 -- How many holders may share the lock: nil if it is exclusive, 0 if there is no limit.
@@ -125,6 +130,14 @@ local function addHolder(holderId, ttl)
     syncSharedTtl()
 end
 
+-- Must precede addHolder, which sets the expiry. Also drops one holder that has left, so that the set cannot grow.
+local function recordAcquisition(waiter)
+    if not acquiredKey then return end
+    local oldest = redis.call('zrange', acquiredKey, 0, 0)[1]
+    if oldest and remainingTtl(oldest) <= 0 then redis.call('zrem', acquiredKey, oldest) end
+    redis.call('zadd', acquiredKey, nowMs, waiter)
+end
+
 local function grant(holderId, ttl)
     redis.call('zrem', queueKey, holderId)
     addHolder(holderId, ttl)
@@ -132,6 +145,7 @@ end
 
 -- Keeps the lock for a waiter, which has to claim it in time.
 local function reserve(waiter)
+    recordAcquisition(waiter)
     addHolder(waiter, RESERVATION_TTL_MS)
     redis.call('zadd', queueKey, -(nowMs + RESERVATION_TTL_MS), waiter)
 end
@@ -358,6 +372,11 @@ grant(holderId, math.max(ttl, remaining))
 return 1
 `);
 
+/** Extends KEYS[1] to at least ARGV[1] ms, if it exists. For the acquiredKey, which an exclusive renewal does not pass. */
+export const EXTEND_KEY = defineScript(`
+return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), tonumber(ARGV[1])))
+`);
+
 /**
  * Releases a lock, a reservation or a queue position, and hands the lock to the next waiters.
  *
@@ -371,7 +390,7 @@ export const RELEASE = defineScript(
     `
 -- Fast path: an exclusive lock without waiters.
 if (ARGV[2] or '0') == '0' and redis.call('get', KEYS[1]) == ARGV[1] and redis.call('exists', KEYS[2]) == 0 then
-    redis.call('del', KEYS[1])
+    redis.call('del', KEYS[1], KEYS[5])
     return 1
 end
 ${GRACE_PERIOD_HELPER}
@@ -385,6 +404,8 @@ if standby and graceRemaining(ARGV[3]) <= 0 then
     local isFirst = waiter == redis.call('zrange', queueKey, 0, 0)[1]
     -- Clients ignore the empty message, which only finds out whether the waiter is dead.
     if isFirst and (not isLivenessDetectable(waiter) or notify(waiter, '')) then
+        redis.call('zrem', acquiredKey, holderId)
+        recordAcquisition(waiter)
         grant(waiter, tonumber(ttl))
         notify(waiter, string.format('%.0f %s ', nowMicros, nonce) .. waiter)
         advanceStandby()
@@ -401,6 +422,7 @@ end
 local wasFirstWaiter = firstWaiter() == holderId
 redis.call('zrem', queueKey, holderId)
 if wasFirstWaiter then redis.call('del', standbyKey) end
+if retainFor == 0 then redis.call('zrem', acquiredKey, holderId) end
 local wasHeld = remainingTtl(holderId) > 0
 local wasShared = redis.call('zrem', holdersKey, holderId) == 1
 if wasHeld and wasShared and sharedLimitOf(holderId) then
@@ -429,8 +451,14 @@ return wasHeld and 1 or 0
     { hasIdempotentReply: false },
 );
 
-/** `expiresIn` is -1 if the key has no expiry, and -2 if it does not exist. */
-export type InspectReply = [expiresIn: number, waiters: number, holderIds: string[], firstWaiterIds: string[]];
+/** `expiresIn` is -1 if the key has no expiry, and -2 if it does not exist. `acquiredAt` alternates ids and times. */
+export type InspectReply = [
+    expiresIn: number,
+    waiters: number,
+    holderIds: string[],
+    firstWaiterIds: string[],
+    acquiredAt: string[],
+];
 
 /** Reads the state of a lock. Takes no arguments. Reply: an {@link InspectReply}. */
 export const INSPECT = defineScript(`
@@ -443,5 +471,5 @@ if value == SHARED_VALUE then holders = redis.call('zrangebyscore', holdersKey, 
 -- Reservations sort before the waiters, and are not counted: their owners are among the holders, or unresponsive.
 local firstWaiters = redis.call('zrangebyscore', queueKey, 1, '+inf', 'limit', 0, ${MAX_LISTED_WAITERS})
 local waiters = firstWaiters[1] and redis.call('zcard', queueKey) - redis.call('zrank', queueKey, firstWaiters[1]) or 0
-return { expiresIn, waiters, holders, firstWaiters }
+return { expiresIn, waiters, holders, firstWaiters, redis.call('zrange', acquiredKey, 0, -1, 'withscores') }
 `);
