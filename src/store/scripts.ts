@@ -302,7 +302,7 @@ if remaining <= 0 then
 end
 
 -- Claiming a reservation sets the TTL. Any other request repeats an earlier one, and must not shorten the lease.
-if not hasReservation(holderId) then ttl = math.max(ttl, remaining) end
+if hasReservation(holderId) then recordAcquisition(holderId) else ttl = math.max(ttl, remaining) end
 grant(holderId, ttl)
 if sharedLimitOf(holderId) then
     reserveForNextWaiters(1)
