@@ -59,6 +59,7 @@ function declareRun(program: Command): Command {
         .option('--timeout <ms>', 'how long to wait (default: indefinitely)', parseInteger)
         .option('--ttl <ms>', 'how long the lock outlives a crash (default: options.ttl, or 30000)', parseInteger)
         .option('--min-hold-time <ms>', 'hold the lock at least this long, even if the command ends', parseInteger)
+        .option('--max-hold-time <ms>', 'give up the lock and terminate the command after this long', parseInteger)
         .option('--permits <n>', 'allow up to n commands at a time', parseInteger)
         .addHelpText('after', RUN_HELP)
         .action(async (key: string, command: string[], options: TargetOptions & RunOptions) => {

@@ -38,6 +38,15 @@ export interface AcquireOptions {
     readonly minHoldTime?: number | undefined;
 
     /**
+     * Ends the lease this long after it was acquired, so that a hung holder cannot keep the lock. Its signal then aborts
+     * with `LOCK_LOST`, and the key expires in Redis, even if the process is paused. It also caps `ttl`, and neither a
+     * renewal nor a reentrant call extends it. At least 100 and at least `minHoldTime`, or `Infinity`.
+     *
+     * @defaultValue `options.max_hold_time` (no limit), which `campaign` and reentrant calls ignore
+     */
+    readonly maxHoldTime?: number | undefined;
+
+    /**
      * A unique token of 1 to 100 characters, without line breaks. Another process can pass it to `resume` or
      * `forceRelease`. It does not make a call reentrant.
      */
@@ -62,4 +71,4 @@ export interface AcquireOptions {
 export type CampaignOptions = Omit<AcquireOptions, 'timeout'>;
 
 /** Options of `resume`. */
-export type ResumeOptions = Pick<AcquireOptions, 'ttl' | 'signal' | 'autoRenew' | 'minHoldTime'>;
+export type ResumeOptions = Pick<AcquireOptions, 'ttl' | 'signal' | 'autoRenew' | 'minHoldTime' | 'maxHoldTime'>;

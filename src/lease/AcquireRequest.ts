@@ -1,3 +1,4 @@
+import { MIN_TTL_MS } from '../config/settings';
 import type { Settings } from '../config/settings';
 import { omittedContextHint, validateContext } from '../context';
 import type { LockContext } from '../context';
@@ -51,18 +52,20 @@ export interface AcquireRequest {
     readonly signal: AbortSignal | undefined;
     readonly autoRenew: boolean;
     readonly minHoldTime: number;
+    /** Infinity if there is no limit. `ttl` does not exceed it. */
+    readonly maxHoldTime: number;
+    readonly hasExplicitMaxHoldTime: boolean;
     readonly owner: string | undefined;
     /** How many holders the lock admits: 1 if it is exclusive, Infinity if it is shared. */
     readonly permits: number;
 }
 
-const MIN_TTL_MS = 100;
 const MAX_OWNER_LENGTH = 100;
 
 /** The default timeout exceeds the TTL by this much, so that a waiter outlasts a crashed holder. */
 const DEFAULT_TIMEOUT_MARGIN_MS = 10_000;
 
-const RESUME_OPTION_NAMES = ['ttl', 'signal', 'autoRenew', 'minHoldTime'];
+const RESUME_OPTION_NAMES = ['ttl', 'signal', 'autoRenew', 'minHoldTime', 'maxHoldTime'];
 const OPTION_NAMES = [...RESUME_OPTION_NAMES, 'timeout', 'owner', 'mode', 'permits'];
 
 /** @throws BadRequestException `BAD_ARGUMENT`, naming the argument or option */
@@ -79,6 +82,7 @@ export function createRequest(call: RawAcquireCall, settings: Settings): Acquire
     const owner = isResumption ? (call.owner ?? '') : options.owner;
     validateTtl(ttl, settings.grace_period);
     validateMinHoldTime(minHoldTime, settings.grace_period);
+    const maxHoldTime = resolveMaxHoldTime(call, minHoldTime, settings);
     if (typeof autoRenew !== 'boolean') throw invalid('autoRenew', 'true or false', autoRenew);
     if (signal !== undefined && !isAbortSignal(signal)) throw invalid('signal', 'an AbortSignal', signal);
     if (owner !== undefined) validateOwner(owner, isResumption ? omittedContextHint(context) : '');
@@ -89,12 +93,14 @@ export function createRequest(call: RawAcquireCall, settings: Settings): Acquire
         isResumption,
         context,
         keys,
-        ttl,
+        ttl: Math.min(ttl, maxHoldTime),
         hasExplicitTtl: options.ttl !== undefined,
         timeout: resolveTimeout(options.timeout, method, ttl),
         signal,
         autoRenew,
         minHoldTime: Math.ceil(minHoldTime),
+        maxHoldTime,
+        hasExplicitMaxHoldTime: options.maxHoldTime !== undefined,
         owner,
         permits,
     };
@@ -143,6 +149,17 @@ function validateMinHoldTime(minHoldTime: number, gracePeriod: number): void {
 function validateWithinGracePeriod(name: string, duration: number, gracePeriod: number): void {
     if (gracePeriod === 0 || duration <= gracePeriod) return;
     throw invalid(name, `at most options.grace_period (${gracePeriod} ms, by default options.ttl)`, duration);
+}
+
+function resolveMaxHoldTime({ method, options }: RawAcquireCall, minHoldTime: number, settings: Settings): number {
+    // A leader is meant to hold its lock indefinitely.
+    const configured = method === 'campaign' ? 0 : settings.max_hold_time;
+    const { maxHoldTime = configured || Infinity } = options;
+    if (!isDuration(maxHoldTime) || maxHoldTime < MIN_TTL_MS) {
+        throw invalid('maxHoldTime', `at least ${MIN_TTL_MS} milliseconds, or Infinity`, maxHoldTime);
+    }
+    if (maxHoldTime >= minHoldTime) return Math.ceil(maxHoldTime);
+    throw invalid('maxHoldTime', `at least minHoldTime (${minHoldTime} ms)`, maxHoldTime);
 }
 
 function resolveTimeout(timeout: number | undefined, method: AcquireMethod, ttl: number): number {

@@ -87,6 +87,12 @@ suite('redis-lock run', () => {
         assert.isAbove(await server.client.pttl('kept'), 30_000);
     });
 
+    test('--max-hold-time terminates the command, and exits with 76', async () => {
+        const { stderr, exitCode } = await run('capped', '--max-hold-time', '2000', '--', 'sleep', '600').result();
+        assert.strictEqual(exitCode, 76);
+        assert.include(stderr, 'maxHoldTime');
+    });
+
     test('--permits limits the number of concurrent commands', async () => {
         const args = ['exports', '--permits', '2', '--try'];
         await Promise.all([startScript('cat', ...args), startScript('cat', ...args)]);

@@ -13,6 +13,7 @@ export interface RunOptions {
     readonly timeout?: number;
     readonly ttl?: number;
     readonly minHoldTime?: number;
+    readonly maxHoldTime?: number;
     readonly permits?: number;
 }
 
@@ -36,7 +37,7 @@ export async function run(
     command: readonly string[],
     options: RunOptions,
 ): Promise<number> {
-    const { ttl, minHoldTime, permits } = options;
+    const { ttl, minHoldTime, maxHoldTime, permits } = options;
     const timeout = options.try ? 0 : (options.timeout ?? Infinity);
     const interrupt = new AbortController();
     const { signal } = interrupt;
@@ -48,7 +49,7 @@ export async function run(
     const announceWait = (): void => printMessage(`Waiting for lock "${key}". "redis-lock inspect" shows its holder.`);
     const notice = timeout > WAIT_NOTICE_MS ? setTimeout(announceWait, WAIT_NOTICE_MS) : undefined;
     try {
-        return await lock.withLock(null, key, { timeout, ttl, minHoldTime, permits, signal }, (lease) => {
+        return await lock.withLock(null, key, { timeout, ttl, minHoldTime, maxHoldTime, permits, signal }, (lease) => {
             clearTimeout(notice);
             isRunning = true;
             // With a listener for SIGTTOU, a message that we write from the background could be retried forever.
