@@ -235,6 +235,20 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
                 assert.propertyVal((await rival.inspect(null, 'key')).holders[0], 'mode', mode);
             });
 
+            test('inspect reports when a holder that had to wait acquired the lock, also after renewals', async () => {
+                const first = await lock.acquire(null, 'key');
+                const waiter = rival.acquire(null, 'key', { ...WAIT, mode, ttl: 1500, autoRenew: false });
+                await queued('key', 1);
+                const queuedBy = Date.now();
+                await waitFor(() => Date.now() > queuedBy);
+                await first.release();
+                const lease = await waiter;
+                const firstExpiry = performance.now() + 1500;
+                await waitFor(() => lease.renew(maxTtl).then(() => performance.now() > firstExpiry));
+                const [holder] = (await lock.inspect(null, 'key')).holders.filter((candidate) => !candidate.foreign);
+                assert.isAbove(Number(holder?.acquiredAt), queuedBy);
+            });
+
             test('forceRelease by owner frees the key', async () => {
                 await lock.acquire(null, 'key', { mode, owner: 'job-1' });
                 assert.isTrue(await rival.forceRelease(null, 'key', { owner: 'job-1' }));

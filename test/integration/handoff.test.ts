@@ -7,7 +7,7 @@ import { afterTest } from '../support/hooks';
 import { LockProcess } from '../support/LockProcess';
 import { openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
-import { queueKey, standbyKey } from '../support/redisKeys';
+import { acquiredKey, queueKey, standbyKey } from '../support/redisKeys';
 import { RedisServer } from '../support/RedisServer';
 import { realTime, stubTime } from '../support/stubTime';
 import { TcpProxy } from '../support/TcpProxy';
@@ -92,7 +92,7 @@ suite('Handoff', () => {
         assert.strictEqual(await countScripts(() => first.release().then(() => lease)), 1);
         assert.isAbove((await lease).fencingToken, first.fencingToken);
         assert.isAbove(await redis.client.pttl('key'), HOUR);
-        assert.deepEqual(await redis.client.keys('*'), ['key']);
+        assert.sameMembers(await redis.client.keys('*'), ['key', acquiredKey('key')]);
     });
 
     test("the lease counts from the waiter's poll, not from the handoff", async () => {

@@ -15,6 +15,11 @@ export function standbyKey(lockKey: string): string {
     return auxiliaryKey(lockKey, 'standby');
 }
 
+/** Names the sorted set with the grant times of the holders that had to wait. */
+export function acquiredKey(lockKey: string): string {
+    return auxiliaryKey(lockKey, 'acquired');
+}
+
 function auxiliaryKey(lockKey: string, suffix: string): string {
     const hasHashTag = /^[^{]*\{[^}]+\}/.test(lockKey);
     return `${lockKey}:__redis-lock__:${hasHashTag ? '' : `{${lockKey}}:`}${suffix}`;
