@@ -39,6 +39,7 @@ const COUNTERS = [
     'acquire.exec_count',
     'acquire.exec_errors',
     'acquire.timeout',
+    'acquire.aborted',
     'lease.lost',
     'renew.exec_errors',
     'connection.lost',
@@ -118,8 +119,9 @@ export class Telemetry {
         const endTiming = this.beginTiming('acquire.exec_time');
         const endTrace = this.beginTrace(context, 'acquire');
         return (error) => {
-            // A cancellation is the caller's decision, and must not trigger alerts.
-            if (error !== undefined && errorCode(error) !== 'LOCK_ABORTED') this.count('acquire.exec_errors');
+            // A cancellation is the caller's decision, so it does not count as an error.
+            if (errorCode(error) === 'LOCK_ABORTED') this.count('acquire.aborted');
+            else if (error !== undefined) this.count('acquire.exec_errors');
             if (errorCode(error) === 'LOCK_TIMEOUT') this.count('acquire.timeout');
             endTiming?.();
             endTrace?.(error);
