@@ -1,5 +1,5 @@
 /*
- * The cost of large workloads, in scripts, commands and round trips. Timings belong in the benchmark. The cost of a cold
+ * The cost of large workloads, in scripts, commands and round trips. The cost of a cold
  * script cache is covered by the connection contract.
  */
 import { getEventListeners } from 'node:events';
