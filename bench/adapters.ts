@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { Redis } from 'ioredis';
 import { RedisLock } from '../src';
+import type { AcquireOptions } from '../src';
 import { connectionSettings, toConfig } from '../test/support/locks';
 import type { Settings } from '../test/support/locks';
 
@@ -22,8 +23,8 @@ export interface LockClient extends LockMethods {
 }
 
 interface LockMethods {
-    /** Waits until it holds the lock. */
-    readonly acquire: (key: string) => Promise<Release>;
+    /** Waits until it holds the lock. Only {@link thisLockGivingUp} looks at the signal of the caller's request. */
+    readonly acquire: (key: string, signal?: AbortSignal) => Promise<Release>;
     /** Waits until it holds every key. */
     readonly acquireAll: (keys: readonly string[]) => Promise<Release>;
 }
@@ -47,7 +48,7 @@ export const rawClient = ioredisAdapter('raw client', async ([redis]) => {
         await redis.set(key, token, 'PX', TTL_MS, 'NX');
         return () => redis.evalsha(COMPARE_AND_DELETE_SHA, 1, key, token);
     };
-    return { acquire, acquireAll: async (keys) => releaseAll(await Promise.all(keys.map(acquire))) };
+    return { acquire, acquireAll: async (keys) => releaseAll(await Promise.all(keys.map((key) => acquire(key)))) };
 });
 
 /** The state that all clients of the pub/sub baseline share. */
@@ -93,6 +94,16 @@ export function thisLockWith(name: string, settings: Settings): LockAdapter {
         };
         return { acquire, acquireAll: acquire };
     });
+}
+
+/** Rejects with `LOCK_TIMEOUT` or `LOCK_ABORTED` when the options end the wait. */
+export function thisLockGivingUp(name: string, toOptions: (signal?: AbortSignal) => AcquireOptions): LockAdapter {
+    return redisLockAdapter(name, {}, (lock) => ({
+        acquire: async (key, signal) => {
+            const lease = await lock.acquire(null, key, toOptions(signal));
+            return () => lease.release();
+        },
+    }));
 }
 
 /** The same implementation on a majority of independent servers. */

@@ -1,4 +1,13 @@
-import { onNodes, pubSubBaseline, rawClient, thisLock, thisLockAsILock, thisLockWith, TTL_MS } from './adapters';
+import {
+    onNodes,
+    pubSubBaseline,
+    rawClient,
+    thisLock,
+    thisLockAsILock,
+    thisLockGivingUp,
+    thisLockWith,
+    TTL_MS,
+} from './adapters';
 import type { LockAdapter } from './adapters';
 import type { DeploymentName } from './deployments';
 import { redisSemaphore, redlock, redlockUniversal } from './peers';
@@ -7,6 +16,8 @@ import {
     handoff,
     hotKey,
     ORDER_TOLERANCE_MS,
+    OVERLOAD,
+    overload,
     randomKeyPair,
     uncontended,
     uncontendedMultiKey,
@@ -30,6 +41,8 @@ export interface Scenario {
 }
 
 const PEERS = [redisSemaphore, redlock, redlockUniversal];
+
+const SHORTER_TIMEOUT_MS = OVERLOAD.deadlineMs - 50;
 
 const CONTENTION_LEGEND = 'More grants per second are better; in the other columns, lower is better.';
 const THROUGHPUT_LEGEND = 'Acquire-and-release cycles per second; higher is better.';
@@ -107,6 +120,27 @@ key. redlock takes both keys or neither, and polls.`,
         workloads: [contended(50, 5, (client) => client.acquireAll(randomKeyPair(20)))],
         rounds: 3,
         roundMs: 3000,
+    },
+    overload: {
+        title: 'Overload',
+        description: `One key of this lock gets ${OVERLOAD.factor} times the requests that it can serve. Each round first \
+measures its capacity with ${OVERLOAD.capacityCallers} callers that never give up. Requests then arrive evenly, \
+whether or not earlier ones have been served. Each needs the lock for ${OVERLOAD.workMs} ms, and has a signal that aborts \
+${OVERLOAD.deadlineMs} ms after its arrival. The work stops when that signal aborts, as in \
+[Cancel a wait](recipes.md#cancel-a-wait). The rows differ in the options that end the wait.`,
+        legend: 'Critical sections that started, and that completed before their deadline; higher is better.',
+        deployment: 'network',
+        adapters: [
+            thisLockGivingUp('`signal`', (signal) => ({ signal })),
+            thisLockGivingUp(`\`timeout: ${OVERLOAD.deadlineMs}\``, () => ({ timeout: OVERLOAD.deadlineMs })),
+            thisLockGivingUp(`\`signal\` and \`timeout: ${SHORTER_TIMEOUT_MS}\``, (signal) => ({
+                signal,
+                timeout: SHORTER_TIMEOUT_MS,
+            })),
+        ],
+        workloads: [overload],
+        rounds: 3,
+        roundMs: 2000,
     },
     failover: {
         title: 'Failover options',

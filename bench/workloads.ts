@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
+import { isLockError } from '../src';
 import type { LockClient, Release } from './adapters';
 import { readInfoField } from './deployments';
 import type { Deployment } from './deployments';
@@ -24,7 +25,12 @@ export const COLUMN = {
     serverCpu: 'Redis CPU per grant (µs)',
     inOrder: 'Grants in order (%)',
     served: 'Callers served (%)',
+    capacity: 'Capacity (grants/s)',
+    started: 'Started/s',
+    completed: 'Completed/s',
 } as const;
+
+export const OVERLOAD = { factor: 4, workMs: 10, deadlineMs: 500, capacityCallers: 8, capacityMs: 1000 } as const;
 
 /** Requests from different clients that are this close together may reach the server in either order. */
 export const ORDER_TOLERANCE_MS = 5;
@@ -135,6 +141,43 @@ export function hotKey(callers: number): Workload {
         };
     };
 }
+
+/**
+ * Measures the capacity of one key, and then offers it a multiple of that. Requests arrive at even intervals, whether
+ * or not earlier ones have been served. Counting starts after two deadlines, when the queue has reached its full length.
+ */
+export const overload: Workload = async (clients, durationMs, deployment) => {
+    const { factor, workMs, deadlineMs, capacityCallers, capacityMs } = OVERLOAD;
+    const saturate = contended(capacityCallers, workMs, (client) => client.acquire('overload'));
+    const capacity = (await saturate(clients, capacityMs, deployment))[COLUMN.grantRate] ?? NaN;
+    const countsFrom = now() + 2 * deadlineMs;
+    const endsAt = countsFrom + durationMs;
+    let started = 0;
+    let completed = 0;
+    const request = async (client: LockClient): Promise<void> => {
+        const signal = AbortSignal.timeout(deadlineMs);
+        const release = await client.acquire('overload', signal).catch((error: unknown) => {
+            if (!isLockError(error, 'LOCK_TIMEOUT') && !isLockError(error, 'LOCK_ABORTED')) throw error;
+        });
+        if (release === undefined) return;
+        const isCounted = now() >= countsFrom && now() < endsAt;
+        const isComplete = await sleep(workMs, true, { signal }).catch(() => false);
+        if (isCounted) started += 1;
+        if (isCounted && isComplete) completed += 1;
+        await release();
+    };
+    const requests: Promise<void>[] = [];
+    for (let dueAt = now(); dueAt < endsAt; dueAt += 1000 / (factor * capacity)) {
+        if (dueAt > now()) await sleep(dueAt - now());
+        requests.push(request(clientAt(clients, requests.length)));
+    }
+    await Promise.all(requests);
+    return {
+        [COLUMN.capacity]: capacity,
+        [COLUMN.started]: (1000 * started) / durationMs,
+        [COLUMN.completed]: (1000 * completed) / durationMs,
+    };
+};
 
 /** Picks two different keys out of `keyCount`, like the accounts of a transfer. */
 export function randomKeyPair(keyCount: number): string[] {
