@@ -2,8 +2,6 @@ import { availableParallelism } from 'node:os';
 import { TTL_MS } from './adapters';
 import type { ScenarioResult, Series } from './measure';
 import { PEER_POLL_INTERVAL_MS } from './peers';
-import { SCALING_ROUNDS, SIZES } from './scaling';
-import type { ScalingResult } from './scaling';
 import { formatNumber, median, quantile } from './statistics';
 
 interface Environment {
@@ -65,27 +63,6 @@ ${renderTable(rows)}
 
 Round trip to Redis: ${formatNumber(roundTripMs, 2)} ms. ${scenario.rounds} rounds of ${scenario.roundMs / 1000} s each. \
 Variation: typically ${Math.round(median(variations))}%, at most ${Math.round(Math.max(...variations))}%.
-`;
-}
-
-export function renderScaling(results: readonly ScalingResult[]): string {
-    const rows = [
-        ['Workload', 'Figure', ...SIZES.map((size) => `N = ${formatNumber(size)}`)],
-        ['---', '---', ...SIZES.map(() => '--:')],
-        ...results.map(({ description, unit, figures }) => [
-            description,
-            unit,
-            ...figures.map((figure) => formatNumber(figure)),
-        ]),
-    ];
-    return `## Cost at scale
-
-This lock alone, on loopback, at two sizes. A cost per item that does not rise with N means that the total is linear. \
-Lower is better.
-
-${renderTable(rows)}
-
-${SCALING_ROUNDS} rounds each.
 `;
 }
 

@@ -4,7 +4,7 @@
  *
  *     npm run bench -- [--only contended,uncontended] [--rounds 1] [--allow-idle]
  *
- * `--only` prints the named scenarios (see scenarios.ts, or `scaling`) and writes no files. `--rounds` overrides the
+ * `--only` prints the named scenarios (see scenarios.ts) and writes no files. `--rounds` overrides the
  * number of rounds. `--allow-idle` lets the CPUs sleep (see machine.ts).
  */
 import { execFileSync } from 'node:child_process';
@@ -19,12 +19,10 @@ import { keepCpusAwake } from './machine';
 import { measure } from './measure';
 import type { ScenarioResult } from './measure';
 import { installPeers } from './peers';
-import { renderReport, renderScaling, renderSection } from './report';
-import { measureScaling } from './scaling';
+import { renderReport, renderSection } from './report';
 import { SCENARIOS } from './scenarios';
 import type { Scenario } from './scenarios';
 
-const SCALING = 'scaling';
 const REPORT_PATH = 'docs/benchmarks.md';
 const CHART_PATH = 'docs/benchmarks.svg';
 
@@ -32,9 +30,8 @@ async function main(): Promise<void> {
     const { values } = parseArgs({
         options: { only: { type: 'string' }, rounds: { type: 'string' }, 'allow-idle': { type: 'boolean' } },
     });
-    const names = values.only?.split(',') ?? [...Object.keys(SCENARIOS), SCALING];
-    const comparisons = names.filter((name) => name !== SCALING);
-    const scenarios = new Map(comparisons.map((name) => [name, selectScenario(name, values.rounds)]));
+    const names = values.only?.split(',') ?? Object.keys(SCENARIOS);
+    const scenarios = new Map(names.map((name) => [name, selectScenario(name, values.rounds)]));
     const peerVersions = installPeers();
     const deployments = await startDeployments();
     await waitForGracePeriod(deployments.replicated);
@@ -49,15 +46,13 @@ async function main(): Promise<void> {
         results.set(name, result);
         console.log(`${renderSection(result)}Took ${Math.round((performance.now() - startedAt) / 1000)} s.\n`);
     }
-    const scaling = names.includes(SCALING) ? renderScaling(await measureScaling(deployments.loopback)) : '';
-    console.log(scaling);
 
     const [contended, uncontended] = [results.get('contended'), results.get('uncontended')];
     if (values.only !== undefined || contended === undefined || uncontended === undefined) return;
     const redisVersion = await readInfoField(deployments.loopback, 'redis_version');
     const versions = { 'Node.js': process.versions.node, Redis: redisVersion, ...peerVersions };
     writeFileSync(CHART_PATH, renderChart(contended, uncontended));
-    const sections = [...results.values()].map(renderSection).concat(scaling);
+    const sections = [...results.values()].map(renderSection);
     writeFileSync(REPORT_PATH, renderReport(sections, { versions, areCpusKeptAwake }));
     execFileSync('npx', ['prettier', '--write', REPORT_PATH]);
 }
@@ -65,7 +60,7 @@ async function main(): Promise<void> {
 function selectScenario(name: string, roundsArgument: string | undefined): Scenario {
     const scenario = new Map<string, Scenario>(Object.entries(SCENARIOS)).get(name);
     if (scenario === undefined) {
-        throw new Error(`Unknown scenario "${name}". Choose from: ${Object.keys(SCENARIOS).join(', ')}, ${SCALING}.`);
+        throw new Error(`Unknown scenario "${name}". Choose from: ${Object.keys(SCENARIOS).join(', ')}.`);
     }
     const rounds = Number(roundsArgument ?? scenario.rounds);
     if (!Number.isInteger(rounds) || rounds < 1) throw new Error('--rounds must be a positive integer.');

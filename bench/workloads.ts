@@ -232,7 +232,7 @@ function countCommands(): () => number {
     };
 }
 
-export async function serverCpuMicros(deployment: Deployment): Promise<number> {
+async function serverCpuMicros(deployment: Deployment): Promise<number> {
     const seconds = await Promise.all(['used_cpu_user', 'used_cpu_sys'].map((name) => readInfoField(deployment, name)));
     return 1e6 * seconds.reduce((sum, value) => sum + Number(value), 0);
 }
