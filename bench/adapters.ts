@@ -78,14 +78,6 @@ export const pubSubBaseline = ioredisAdapter('pub/sub baseline', async ([publish
 
 export const thisLock = thisLockWith('this lock', {});
 
-/** The methods of the toolkit's `ILock` interface. Only for uncontended keys. */
-export const thisLockAsILock = redisLockAdapter('this lock, `tryAcquireLock`', {}, (lock) => ({
-    acquire: async (key) => {
-        if (!(await lock.tryAcquireLock(null, key, TTL_MS))) throw new Error(`Key ${key} is contended.`);
-        return () => lock.releaseLock(null, key);
-    },
-}));
-
 export function thisLockWith(name: string, settings: Settings): LockAdapter {
     return redisLockAdapter(name, settings, (lock) => {
         const acquire = async (keys: string | readonly string[]): Promise<Release> => {

@@ -1,6 +1,6 @@
 import { rawClient, thisLock } from './adapters';
 import type { ScenarioResult, Series } from './measure';
-import { redisSemaphore, redlock, redlockUniversal } from './peers';
+import { redisSemaphore, redlock } from './peers';
 import { formatNumber, median } from './statistics';
 import { COLUMN } from './workloads';
 
@@ -10,7 +10,6 @@ const COLORS = new Map([
     [thisLock.name, '#e8590c'],
     [redisSemaphore.name, '#2f8fdd'],
     [redlock.name, '#1f9e89'],
-    [redlockUniversal.name, '#a166e0'],
     [rawClient.name, TEXT_COLOR],
 ]);
 

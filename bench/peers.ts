@@ -60,27 +60,3 @@ export const redlock = ioredisAdapter('redlock', (connections) => {
     };
     return { acquire: (key) => acquireAll([key]), acquireAll };
 });
-
-interface RedlockUniversalModule {
-    readonly IoredisAdapter: new (redis: Redis) => object;
-    readonly createLock: (options: object) => { acquire(): Promise<object>; release(handle: object): Promise<unknown> };
-}
-
-export const redlockUniversal = ioredisAdapter('redlock-universal', ([redis]) => {
-    const { IoredisAdapter, createLock } = requirePeer('redlock-universal') as RedlockUniversalModule;
-    const options = {
-        adapter: new IoredisAdapter(redis),
-        ttl: TTL_MS,
-        retryDelay: PEER_POLL_INTERVAL_MS,
-        retryAttempts: 1e9,
-        performance: 'lean',
-        circuitBreaker: false,
-    };
-    return {
-        acquire: async (key) => {
-            const lock = createLock({ key, ...options });
-            const handle = await lock.acquire();
-            return () => lock.release(handle);
-        },
-    };
-});

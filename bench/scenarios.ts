@@ -1,16 +1,7 @@
-import {
-    onNodes,
-    pubSubBaseline,
-    rawClient,
-    thisLock,
-    thisLockAsILock,
-    thisLockGivingUp,
-    thisLockWith,
-    TTL_MS,
-} from './adapters';
+import { onNodes, pubSubBaseline, rawClient, thisLock, thisLockGivingUp, thisLockWith, TTL_MS } from './adapters';
 import type { LockAdapter } from './adapters';
 import type { DeploymentName } from './deployments';
-import { redisSemaphore, redlock, redlockUniversal } from './peers';
+import { redisSemaphore, redlock } from './peers';
 import {
     contended,
     handoff,
@@ -40,7 +31,7 @@ export interface Scenario {
     readonly roundMs: number;
 }
 
-const PEERS = [redisSemaphore, redlock, redlockUniversal];
+const PEERS = [redisSemaphore, redlock];
 
 const SHORTER_TIMEOUT_MS = OVERLOAD.deadlineMs - 50;
 
@@ -67,7 +58,7 @@ it immediately. The raw client is ioredis sending \`SET NX PX\` and then a compa
 checks the wait queue and issues a fencing token, and it batches socket writes under load.`,
         legend: THROUGHPUT_LEGEND,
         deployment: 'loopback',
-        adapters: [rawClient, thisLock, thisLockAsILock, ...PEERS],
+        adapters: [rawClient, thisLock, ...PEERS],
         workloads: [1, 10, 30, 100, 1000].map(uncontended),
         rounds: 25,
         roundMs: 80,
