@@ -1,5 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { TTL_MS } from './adapters';
+import { CHART_TITLE } from './chart';
 import type { ScenarioResult, Series } from './measure';
 import { PEER_POLL_INTERVAL_MS } from './peers';
 import { formatNumber, median, quantile } from './statistics';
@@ -19,7 +20,7 @@ export function renderReport(sections: readonly string[], { versions, areCpusKep
     const software = Object.entries(versions).map(([name, version]) => `${name} ${version}`);
     return `# Benchmarks
 
-![Wait times and throughput of this lock and three other Redis lock libraries](benchmarks.svg)
+![${CHART_TITLE}](benchmarks.svg)
 
 \`npm run bench\` generates this page. Absolute figures depend on the machine, so run it on yours before you plan \
 capacity. A figure in parentheses is the ratio to the first row of its table.

@@ -47,11 +47,10 @@ async function main(): Promise<void> {
         console.log(`${renderSection(result)}Took ${Math.round((performance.now() - startedAt) / 1000)} s.\n`);
     }
 
-    const [contended, uncontended] = [results.get('contended'), results.get('uncontended')];
-    if (values.only !== undefined || contended === undefined || uncontended === undefined) return;
+    if (values.only !== undefined) return;
     const redisVersion = await readInfoField(deployments.loopback, 'redis_version');
     const versions = { 'Node.js': process.versions.node, Redis: redisVersion, ...peerVersions };
-    writeFileSync(CHART_PATH, renderChart(contended, uncontended));
+    writeFileSync(CHART_PATH, renderChart(results));
     const sections = [...results.values()].map(renderSection);
     writeFileSync(REPORT_PATH, renderReport(sections, { versions, areCpusKeptAwake }));
     execFileSync('npx', ['prettier', '--write', REPORT_PATH]);

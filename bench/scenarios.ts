@@ -163,3 +163,5 @@ nodes have passed the fencing token. The raw client uses one node.`,
         roundMs: 200,
     },
 } satisfies Record<string, Scenario>;
+
+export type ScenarioName = keyof typeof SCENARIOS;

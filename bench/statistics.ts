@@ -1,3 +1,14 @@
+/** A figure, with the lowest and the highest value that it had in a round. */
+export interface Estimate {
+    readonly value: number;
+    readonly low: number;
+    readonly high: number;
+}
+
+export function estimate(samples: readonly number[]): Estimate {
+    return { value: median(samples), low: Math.min(...samples), high: Math.max(...samples) };
+}
+
 /** The value below which the given fraction of the values lie. */
 export function quantile(values: readonly number[], fraction: number): number {
     const index = Math.min(Math.floor(values.length * fraction), values.length - 1);
