@@ -1,4 +1,5 @@
-import { createHash } from 'node:crypto';
+import { createHash, randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { RedisLock } from '../src';
 import type { AcquireOptions } from '../src';
@@ -39,16 +40,21 @@ type Connections = [Redis, ...Redis[]];
 const COMPARE_AND_DELETE = `return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('del', KEYS[1])`;
 const COMPARE_AND_DELETE_SHA = createHash('sha1').update(COMPARE_AND_DELETE).digest('hex');
 
-/** The baseline for uncontended locks: the two commands that any Redis lock needs. It cannot wait. */
-export const rawClient = ioredisAdapter('raw client', async ([redis]) => {
+/** The default `retry_timeout` of the toolkit's locks. */
+export const TOOLKIT_POLL_INTERVAL_MS = 100;
+
+/** The algorithm of the toolkit's own Redis lock. Uncontended, it sends the two commands that any Redis lock needs. */
+export const toolkitAlgorithm = ioredisAdapter('toolkit algorithm', async ([redis]) => {
     await redis.script('LOAD', COMPARE_AND_DELETE);
+    const clientId = randomUUID();
     let sequence = 0;
-    const acquire = async (key: string): Promise<Release> => {
-        const token = `${process.pid}:${sequence++}`;
-        await redis.set(key, token, 'PX', TTL_MS, 'NX');
-        return () => redis.evalsha(COMPARE_AND_DELETE_SHA, 1, key, token);
+    return {
+        acquire: async (key) => {
+            const token = `${clientId}:${sequence++}`;
+            while ((await redis.set(key, token, 'PX', TTL_MS, 'NX')) === null) await sleep(TOOLKIT_POLL_INTERVAL_MS);
+            return () => redis.evalsha(COMPARE_AND_DELETE_SHA, 1, key, token);
+        },
     };
-    return { acquire, acquireAll: async (keys) => releaseAll(await Promise.all(keys.map((key) => acquire(key)))) };
 });
 
 /** The state that all clients of the pub/sub baseline share. */

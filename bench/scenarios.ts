@@ -1,4 +1,12 @@
-import { onNodes, pubSubBaseline, rawClient, thisLock, thisLockGivingUp, thisLockWith, TTL_MS } from './adapters';
+import {
+    onNodes,
+    pubSubBaseline,
+    toolkitAlgorithm,
+    thisLock,
+    thisLockGivingUp,
+    thisLockWith,
+    TTL_MS,
+} from './adapters';
 import type { LockAdapter } from './adapters';
 import type { DeploymentName } from './deployments';
 import { redisSemaphore, redlock } from './peers';
@@ -31,7 +39,7 @@ export interface Scenario {
     readonly roundMs: number;
 }
 
-const PEERS = [redisSemaphore, redlock];
+const PEERS = [redisSemaphore, redlock, toolkitAlgorithm];
 
 const SHORTER_TIMEOUT_MS = OVERLOAD.deadlineMs - 50;
 
@@ -54,11 +62,11 @@ round trips. The other libraries poll, and the first request to arrive after a r
     uncontended: {
         title: 'Uncontended locks',
         description: `Concurrent callers share one client. Each acquires a key that no other caller wants, and releases \
-it immediately. The raw client is ioredis sending \`SET NX PX\` and then a compare-and-delete script. This lock also \
+it immediately. The toolkit algorithm is ioredis sending \`SET NX PX\` and then a compare-and-delete script. This lock also \
 checks the wait queue and issues a fencing token, and it batches socket writes under load.`,
         legend: THROUGHPUT_LEGEND,
         deployment: 'loopback',
-        adapters: [rawClient, thisLock, ...PEERS],
+        adapters: [thisLock, ...PEERS],
         workloads: [1, 10, 30, 100, 1000].map(uncontended),
         rounds: 25,
         roundMs: 80,
@@ -92,10 +100,10 @@ gets the lock at least once in the round.`,
         description: `One caller locks a set of free keys and releases them. This lock runs one script per key, so that \
 the keys may be in different Cluster slots: it requests the first key, and then the others in one pipeline. redlock \
 locks all keys in one script, which in a Cluster requires them to share a slot. redis-semaphore has no multi-key lock, \
-so the benchmark takes its mutexes one at a time in sorted order. The raw client pipelines all commands.`,
+so the benchmark takes its mutexes one at a time in sorted order.`,
         legend: 'Duration of one acquire-and-release cycle, in ms; lower is better.',
         deployment: 'network',
-        adapters: [rawClient, thisLock, redlock, redisSemaphore],
+        adapters: [thisLock, redlock, redisSemaphore],
         workloads: [2, 10, 100, 1000].map(uncontendedMultiKey),
         rounds: 3,
         roundMs: 200,
@@ -154,10 +162,10 @@ and each acquisition also waits for the replica, so in production add the round 
         title: 'Redlock',
         description: `Uncontended locks on a majority of independent servers, all on the same machine. Every request \
 goes to every node. This lock also checks each node's uptime, and delays a release until the clocks of the granting \
-nodes have passed the fencing token. The raw client uses one node.`,
+nodes have passed the fencing token. The toolkit algorithm uses one node.`,
         legend: THROUGHPUT_LEGEND,
         deployment: 'redlock',
-        adapters: [rawClient, ...[3, 5].flatMap((nodes) => [onNodes(nodes, thisLock), onNodes(nodes, redlock)])],
+        adapters: [toolkitAlgorithm, ...[3, 5].flatMap((nodes) => [onNodes(nodes, thisLock), onNodes(nodes, redlock)])],
         workloads: [1, 10, 100].map(uncontended),
         rounds: 7,
         roundMs: 200,
