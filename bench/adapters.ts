@@ -57,12 +57,12 @@ export const toolkitAlgorithm = ioredisAdapter('toolkit algorithm', async ([redi
     };
 });
 
-/** The state that all clients of the pub/sub baseline share. */
+/** The state that all clients of {@link publishLimit} share. */
 const localQueue: { readonly channel: string; readonly wake: () => void }[] = [];
 let isLocallyHeld = false;
 
-/** The baseline for handoffs: one PUBLISH to the next waiter. It is not a distributed lock, as its queue is local. */
-export const pubSubBaseline = ioredisAdapter('pub/sub baseline', async ([publisher]) => {
+/** The limit for handoffs through Redis: one PUBLISH to the next waiter. It is not a distributed lock, as its queue is local. */
+export const publishLimit = ioredisAdapter('PUBLISH limit (no lock)', async ([publisher]) => {
     const subscriber = publisher.duplicate();
     const channel = `bench:${await publisher.incr('bench')}`;
     subscriber.on('message', () => localQueue.shift()?.wake());
@@ -106,7 +106,7 @@ export function thisLockGivingUp(name: string, toOptions: (signal?: AbortSignal)
 
 /** The same implementation on a majority of independent servers. */
 export function onNodes(nodes: number, adapter: LockAdapter): LockAdapter {
-    return { ...adapter, name: `${adapter.name}, ${nodes} nodes`, nodes };
+    return { ...adapter, nodes };
 }
 
 /** Adapts an implementation that is given one ioredis connection per server. */

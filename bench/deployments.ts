@@ -7,8 +7,8 @@ import { waitFor } from '../test/support/waitFor';
 import { median } from './statistics';
 
 const ONE_WAY_DELAY_MS = 1;
-const REDLOCK_NODES = 5;
-const ROUND_TRIP_SAMPLES = 200;
+export const REDLOCK_NODES = 3;
+const ROUND_TRIP_SAMPLES = 41;
 
 /** The servers that a scenario runs against. They stop when the process exits. */
 export interface Deployment {

@@ -3,7 +3,7 @@ import type { Deployment } from './deployments';
 import type { Scenario } from './scenarios';
 import type { Clients } from './workloads';
 
-const MAX_WARM_UP_MS = 200;
+const WARM_UP_MS = 300;
 
 /** The measurements of one adapter: for each column, one figure per round. */
 export interface Series {
@@ -23,25 +23,27 @@ export async function measure(scenario: Scenario, deployment: Deployment): Promi
     const participants = await Promise.all(
         scenario.adapters.map(async (adapter) => {
             const series: Series = { name: adapter.name, samples: {} };
-            return { series, clients: await connectClients(adapter, deployment) };
+            return { ...series, clients: await connectClients(adapter, deployment) };
         }),
     );
     for (const workload of scenario.workloads) {
-        for (const { clients } of participants) {
-            await workload(clients, Math.min(scenario.roundMs, MAX_WARM_UP_MS), deployment);
+        for (const participant of participants) {
+            await workload(participant, WARM_UP_MS, deployment);
         }
     }
     for (let round = 0; round < scenario.rounds; round++) {
         for (const workload of scenario.workloads) {
             // In a fixed order, the same adapter would always pay for collecting another one's garbage.
-            for (const { clients, series } of round % 2 === 0 ? participants : participants.toReversed()) {
-                const figures = await workload(clients, scenario.roundMs, deployment);
-                for (const [column, figure] of Object.entries(figures)) (series.samples[column] ??= []).push(figure);
+            for (const participant of round % 2 === 0 ? participants : participants.toReversed()) {
+                const figures = await workload(participant, scenario.roundMs, deployment);
+                for (const [column, figure] of Object.entries(figures)) {
+                    (participant.samples[column] ??= []).push(figure);
+                }
             }
         }
     }
     await Promise.all(participants.flatMap(({ clients }) => clients.map((client) => client.close())));
-    return participants.map(({ series }) => series);
+    return participants.map(({ name, samples }) => ({ name, samples }));
 }
 
 function connectClients(adapter: LockAdapter, { ports }: Deployment): Promise<Clients> {

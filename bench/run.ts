@@ -1,5 +1,5 @@
 /**
- * Compares this lock with the raw client and other lock libraries, and writes docs/benchmarks.md and
+ * Compares this lock with other Redis locks, and writes docs/benchmarks.md and
  * docs/benchmarks.svg. A full run takes about eight minutes and needs an otherwise idle machine.
  *
  *     npm run bench -- [--only contended,uncontended] [--rounds 1] [--allow-idle]
@@ -34,12 +34,12 @@ async function main(): Promise<void> {
     const scenarios = new Map(names.map((name) => [name, selectScenario(name, values.rounds)]));
     const peerVersions = installPeers();
     const deployments = await startDeployments();
-    await waitForGracePeriod(deployments.replicated);
     const areCpusKeptAwake = values['allow-idle'] !== true && keepCpusAwake();
 
     const results = new Map<string, ScenarioResult>();
     for (const [name, scenario] of scenarios) {
         const deployment = deployments[scenario.deployment];
+        if (['replicated', 'redlock'].includes(scenario.deployment)) await waitForGracePeriod(deployments.replicated);
         const startedAt = performance.now();
         const series = await measure(scenario, deployment);
         const result = { scenario, series, roundTripMs: await measureRoundTrip(deployment) };

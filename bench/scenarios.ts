@@ -1,26 +1,9 @@
-import {
-    onNodes,
-    pubSubBaseline,
-    toolkitAlgorithm,
-    thisLock,
-    thisLockGivingUp,
-    thisLockWith,
-    TTL_MS,
-} from './adapters';
+import { onNodes, publishLimit, thisLock, thisLockGivingUp, thisLockWith, toolkitAlgorithm, TTL_MS } from './adapters';
 import type { LockAdapter } from './adapters';
+import { REDLOCK_NODES } from './deployments';
 import type { DeploymentName } from './deployments';
 import { redisSemaphore, redlock } from './peers';
-import {
-    contended,
-    handoff,
-    hotKey,
-    ORDER_TOLERANCE_MS,
-    OVERLOAD,
-    overload,
-    randomKeyPair,
-    uncontended,
-    uncontendedMultiKey,
-} from './workloads';
+import { contended, hotKey, OVERLOAD, overload, randomKeyPair, uncontended, uncontendedMultiKey } from './workloads';
 import type { Workload } from './workloads';
 
 /** One table of the report. */
@@ -39,7 +22,12 @@ export interface Scenario {
     readonly roundMs: number;
 }
 
-const PEERS = [redisSemaphore, redlock, toolkitAlgorithm];
+const LIBRARIES = [redisSemaphore, redlock];
+const OTHER_LOCKS = [...LIBRARIES, toolkitAlgorithm];
+
+const defaultOptions = thisLockWith('default options', {});
+const withGracePeriod = thisLockWith('`options.grace_period`', { 'options.grace_period': TTL_MS });
+const withReplica = thisLockWith('`options.replicas: 1`', { 'options.replicas': 1 });
 
 const SHORTER_TIMEOUT_MS = OVERLOAD.deadlineMs - 50;
 
@@ -48,77 +36,29 @@ const THROUGHPUT_LEGEND = 'Acquire-and-release cycles per second; higher is bett
 
 export const SCENARIOS = {
     contended: {
-        title: 'Contended lock',
+        title: 'One contended key',
         description: `50 callers compete for one key across a simulated network. Each holds the lock for 5 ms, releases \
-it and requests it again. This lock serves its waiters in FIFO order and notifies the next one, so a handoff takes two \
-round trips. The other libraries poll, and the first request to arrive after a release wins.`,
+it and requests it again. This lock serves its waiters in FIFO order. The other locks poll, and the first request to \
+arrive after a release wins. The PUBLISH limit is a reference, not a lock: it keeps its queue in local memory and wakes \
+the next waiter with one \`PUBLISH\`, the least that a handoff through Redis can cost.`,
         legend: CONTENTION_LEGEND,
         deployment: 'network',
-        adapters: [thisLock, ...PEERS],
+        adapters: [thisLock, ...OTHER_LOCKS, publishLimit],
         workloads: [contended(50, 5, (client) => client.acquire('contended'))],
-        rounds: 3,
-        roundMs: 7000,
-    },
-    uncontended: {
-        title: 'Uncontended locks',
-        description: `Concurrent callers share one client. Each acquires a key that no other caller wants, and releases \
-it immediately. The toolkit algorithm is ioredis sending \`SET NX PX\` and then a compare-and-delete script. This lock also \
-checks the wait queue and issues a fencing token, and it batches socket writes under load.`,
-        legend: THROUGHPUT_LEGEND,
-        deployment: 'loopback',
-        adapters: [thisLock, ...PEERS],
-        workloads: [1, 10, 30, 100, 1000].map(uncontended),
-        rounds: 25,
-        roundMs: 80,
-    },
-    handoff: {
-        title: 'Handoff latency',
-        description: `A constant number of callers wait for one key, and each holder keeps it for 2 to 12 ms. The \
-pub/sub baseline is not a lock: it is a single \`PUBLISH\` from one client to another.`,
-        legend: 'Median time from a release to the next grant, in ms; lower is better.',
-        deployment: 'loopback',
-        adapters: [pubSubBaseline, thisLock, ...PEERS],
-        workloads: [1, 10, 100, 300].map(handoff),
-        rounds: 3,
-        roundMs: 300,
+        rounds: 5,
+        roundMs: 2500,
     },
     hotKey: {
         title: 'Hot key with an empty critical section',
-        description: `100 callers release one key as soon as they get it, and request it again. This is the worst case \
-for a fair lock: every grant is a handoff, whereas a polling lock lets the previous holder take the key straight back. A \
-grant is in order if no other caller had been waiting over ${ORDER_TOLERANCE_MS} ms longer. A caller is served if it \
-gets the lock at least once in the round.`,
+        description: `100 callers on loopback release one key as soon as they get it, and request it again. In a fair \
+lock every grant is then a handoff, whereas a polling lock lets the previous holder take the key straight back. A caller \
+is served if it gets the lock at least once in the round.`,
         legend: 'Higher is better.',
         deployment: 'loopback',
-        adapters: [thisLock, ...PEERS],
+        adapters: [thisLock, ...OTHER_LOCKS],
         workloads: [hotKey(100)],
-        rounds: 3,
+        rounds: 5,
         roundMs: 1000,
-    },
-    multiKey: {
-        title: 'Uncontended multi-key locks',
-        description: `One caller locks a set of free keys and releases them. This lock runs one script per key, so that \
-the keys may be in different Cluster slots: it requests the first key, and then the others in one pipeline. redlock \
-locks all keys in one script, which in a Cluster requires them to share a slot. redis-semaphore has no multi-key lock, \
-so the benchmark takes its mutexes one at a time in sorted order.`,
-        legend: 'Duration of one acquire-and-release cycle, in ms; lower is better.',
-        deployment: 'network',
-        adapters: [thisLock, redlock, redisSemaphore],
-        workloads: [2, 10, 100, 1000].map(uncontendedMultiKey),
-        rounds: 3,
-        roundMs: 200,
-    },
-    transfers: {
-        title: 'Contended multi-key locks',
-        description: `50 callers each lock two random keys out of 20 for 5 ms, like transfers between accounts. This \
-lock and redis-semaphore keep the first key while they wait for the second, which blocks other callers of the first \
-key. redlock takes both keys or neither, and polls.`,
-        legend: CONTENTION_LEGEND,
-        deployment: 'network',
-        adapters: [thisLock, redlock, redisSemaphore],
-        workloads: [contended(50, 5, (client) => client.acquireAll(randomKeyPair(20)))],
-        rounds: 3,
-        roundMs: 3000,
     },
     overload: {
         title: 'Overload',
@@ -138,8 +78,44 @@ ${OVERLOAD.deadlineMs} ms after its arrival. The work stops when that signal abo
             })),
         ],
         workloads: [overload],
-        rounds: 3,
+        rounds: 5,
+        roundMs: 1500,
+    },
+    transfers: {
+        title: 'Two random keys of 20',
+        description: `50 callers each lock two random keys out of 20 for 5 ms, like transfers between accounts. This \
+lock queues for each key. redlock takes both keys or neither, and polls. redis-semaphore has no multi-key lock, so the \
+benchmark takes its mutexes one at a time in sorted order.`,
+        legend: CONTENTION_LEGEND,
+        deployment: 'network',
+        adapters: [thisLock, ...LIBRARIES],
+        workloads: [contended(50, 5, (client) => client.acquireAll(randomKeyPair(20)))],
+        rounds: 5,
         roundMs: 2000,
+    },
+    freeKeys: {
+        title: 'Several free keys',
+        description: `One caller locks a set of free keys and releases them. This lock runs one script per key, so that \
+the keys may be in different Cluster slots. redlock locks all keys in one script, which in a Cluster requires them to \
+share a slot.`,
+        legend: 'Round trips per acquire-and-release cycle: its duration divided by that of a `PING`. Lower is better.',
+        deployment: 'network',
+        adapters: [thisLock, redlock],
+        workloads: [2, 100].map(uncontendedMultiKey),
+        rounds: 5,
+        roundMs: 1000,
+    },
+    uncontended: {
+        title: 'Uncontended locks',
+        description: `Concurrent callers on loopback share one client. Each acquires a key that no other caller wants, \
+and releases it immediately. The toolkit algorithm then sends only the two commands that any Redis lock needs. This lock \
+also checks the wait queue and issues a fencing token, and it batches socket writes under load.`,
+        legend: THROUGHPUT_LEGEND,
+        deployment: 'loopback',
+        adapters: [thisLock, ...OTHER_LOCKS],
+        workloads: [1, 10, 100].map(uncontended),
+        rounds: 5,
+        roundMs: 1000,
     },
     failover: {
         title: 'Failover options',
@@ -149,26 +125,22 @@ and each acquisition also waits for the replica, so in production add the round 
 [Guarantees](guarantees.md) for what the options protect against.`,
         legend: THROUGHPUT_LEGEND,
         deployment: 'replicated',
-        adapters: [
-            thisLockWith('default options', {}),
-            thisLockWith('`options.grace_period`', { 'options.grace_period': TTL_MS }),
-            thisLockWith('`options.replicas: 1`', { 'options.replicas': 1 }),
-        ],
-        workloads: [1, 10, 100].map(uncontended),
-        rounds: 41,
-        roundMs: 60,
+        adapters: [defaultOptions, withGracePeriod, withReplica],
+        workloads: [1, 100].map(uncontended),
+        rounds: 5,
+        roundMs: 1000,
     },
     redlock: {
         title: 'Redlock',
-        description: `Uncontended locks on a majority of independent servers, all on the same machine. Every request \
-goes to every node. This lock also checks each node's uptime, and delays a release until the clocks of the granting \
-nodes have passed the fencing token. The toolkit algorithm uses one node.`,
+        description: `Uncontended locks on a majority of ${REDLOCK_NODES} independent servers, all on the same machine. \
+Every request goes to every node. This lock also checks each node's uptime, and delays a release until the clocks of the \
+granting nodes have passed the fencing token.`,
         legend: THROUGHPUT_LEGEND,
         deployment: 'redlock',
-        adapters: [toolkitAlgorithm, ...[3, 5].flatMap((nodes) => [onNodes(nodes, thisLock), onNodes(nodes, redlock)])],
-        workloads: [1, 10, 100].map(uncontended),
-        rounds: 7,
-        roundMs: 200,
+        adapters: [thisLock, redlock].map((adapter) => onNodes(REDLOCK_NODES, adapter)),
+        workloads: [1, 100].map(uncontended),
+        rounds: 5,
+        roundMs: 1000,
     },
 } satisfies Record<string, Scenario>;
 

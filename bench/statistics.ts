@@ -19,6 +19,10 @@ export function median(values: readonly number[]): number {
     return quantile(values, 0.5);
 }
 
+export function sum(values: readonly number[]): number {
+    return values.reduce((total, value) => total + value, 0);
+}
+
 /** Formats a number with thousands separators. */
 export function formatNumber(value: number, significantDigits = 3): string {
     return value.toLocaleString('en-US', { maximumSignificantDigits: significantDigits });

@@ -1,29 +1,36 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Redis } from 'ioredis';
 import { isLockError } from '../src';
 import type { LockClient, Release } from './adapters';
-import { readInfoField } from './deployments';
+import { countCommands, LEAD_IN_MS, runCaller } from './callers';
+import type { CallerLog } from './callers';
+import { measureRoundTrip, readInfoField } from './deployments';
 import type { Deployment } from './deployments';
-import { median, quantile } from './statistics';
+import { median, quantile, sum } from './statistics';
 
 /** Each client stands for one instance of a service, and has its own connections. */
 export type Clients = readonly [LockClient, LockClient, LockClient, LockClient];
+
+/** An adapter, connected to the deployment of a scenario. */
+export interface Participant {
+    readonly name: string;
+    readonly clients: Clients;
+}
 
 /** One round's figures, by the heading of their column. */
 export type Figures = Record<string, number>;
 
 /** Runs one round. Callers stop making new requests after `durationMs`, and complete those in progress. */
-export type Workload = (clients: Clients, durationMs: number, deployment: Deployment) => Promise<Figures>;
+export type Workload = (participant: Participant, durationMs: number, deployment: Deployment) => Promise<Figures>;
+
+type Acquire = (client: LockClient) => Promise<Release>;
 
 /** The columns of the workloads with contention. */
 export const COLUMN = {
     grantRate: 'Grants/s',
     p50Wait: 'p50 wait (ms)',
     p99Wait: 'p99 wait (ms)',
-    maxWait: 'Max wait (ms)',
     commands: 'Commands per grant',
     serverCpu: 'Redis CPU per grant (µs)',
-    inOrder: 'Grants in order (%)',
     served: 'Callers served (%)',
     capacity: 'Capacity (grants/s)',
     started: 'Started/s',
@@ -32,112 +39,44 @@ export const COLUMN = {
 
 export const OVERLOAD = { factor: 4, workMs: 10, deadlineMs: 500, capacityCallers: 8, capacityMs: 1000 } as const;
 
-/** Requests from different clients that are this close together may reach the server in either order. */
-export const ORDER_TOLERANCE_MS = 5;
-
 const now = (): number => performance.now();
 
 let keySequence = 0;
 
 /** Acquire-and-release cycles per second, each on a new key. */
 export function uncontended(callers: number): Workload {
-    return async ([client], durationMs) => ({
+    return async ({ clients: [client] }, durationMs) => ({
         [countOf(callers, 'caller')]: await cycleRate(callers, durationMs, () => client.acquire(newKey())),
     });
 }
 
-/** The duration of one acquire-and-release cycle on several new keys, in ms. */
+/** The duration of one acquire-and-release cycle on several new keys, in round trips. */
 export function uncontendedMultiKey(keyCount: number): Workload {
-    return async ([client], durationMs) => {
+    return async ({ clients: [client] }, durationMs, deployment) => {
         const rate = await cycleRate(1, durationMs, () => client.acquireAll(Array.from({ length: keyCount }, newKey)));
-        return { [countOf(keyCount, 'key')]: 1000 / rate };
+        return { [countOf(keyCount, 'key')]: 1000 / rate / (await measureRoundTrip(deployment)) };
     };
 }
 
 /** Callers repeatedly take a lock, hold it for `workMs`, and release it. */
-export function contended(
-    callers: number,
-    workMs: number,
-    acquire: (client: LockClient) => Promise<Release>,
-): Workload {
-    return async (clients, durationMs, deployment) => {
-        const waits: number[] = [];
-        const cpuBefore = await serverCpuMicros(deployment);
-        const stopCounting = countCommands();
-        const startedAt = now();
-        await runCallers(clients, callers, async (client) => {
-            do {
-                const requestedAt = now();
-                const release = await acquire(client);
-                waits.push(now() - requestedAt);
-                await sleep(workMs);
-                await release();
-            } while (now() < startedAt + durationMs);
-        });
-        return {
-            [COLUMN.grantRate]: (1000 * waits.length) / (now() - startedAt),
-            [COLUMN.p50Wait]: median(waits),
-            [COLUMN.p99Wait]: quantile(waits, 0.99),
-            [COLUMN.maxWait]: quantile(waits, 1),
-            [COLUMN.commands]: stopCounting() / waits.length,
-            [COLUMN.serverCpu]: ((await serverCpuMicros(deployment)) - cpuBefore) / waits.length,
-        };
+export function contended(callers: number, workMs: number, acquire: Acquire): Workload {
+    return async ({ clients }, durationMs, deployment) => {
+        const [logs, commands, cpuMicros] = await Promise.all([
+            runCallers(clients, callers, workMs, durationMs, acquire),
+            countCommands(durationMs, deployment.admin),
+            measureServerCpu(deployment, durationMs),
+        ]);
+        return contentionFigures(logs, commands, cpuMicros, durationMs);
     };
 }
 
-/** The median time from a release to the next grant, in ms, while the number of waiters stays constant. */
-export function handoff(waiters: number): Workload {
-    return async (clients, durationMs) => {
-        const handoffTimes: number[] = [];
-        let endsAt: number | undefined;
-        let releasedAt: number | undefined;
-        const caller = async (index: number): Promise<void> => {
-            const release = await clientAt(clients, index).acquire('handoff');
-            if (releasedAt !== undefined) endsAt ??= now() + durationMs;
-            let replacement: Promise<void> | undefined;
-            if (now() < (endsAt ?? Infinity)) {
-                if (releasedAt !== undefined) handoffTimes.push(now() - releasedAt);
-                replacement = caller(index + 1);
-                // A constant hold time could synchronize with the poll interval.
-                await sleep(2 + Math.random() * 10);
-            }
-            releasedAt = now();
-            await release();
-            await replacement;
-        };
-        await Promise.all(Array.from({ length: waiters + 1 }, (_, index) => caller(index)));
-        return { [countOf(waiters, 'waiter')]: median(handoffTimes) };
-    };
-}
-
-/** Callers release one key immediately and request it again. Only grants within the duration count. */
+/** Callers release one key immediately and request it again. */
 export function hotKey(callers: number): Workload {
-    return async (clients, durationMs) => {
-        /** The request time of each waiting caller, oldest first. */
-        const waitingSince = new Map<number, number>();
-        const servedCallers = new Set<number>();
-        let grants = 0;
-        let grantsInOrder = 0;
-        const endsAt = now() + durationMs;
-        await runCallers(clients, callers, async (client, index) => {
-            do {
-                const requestedAt = now();
-                waitingSince.set(index, requestedAt);
-                const release = await client.acquire('hot');
-                waitingSince.delete(index);
-                if (now() < endsAt) {
-                    const [oldestRequest = requestedAt] = waitingSince.values();
-                    grants += 1;
-                    servedCallers.add(index);
-                    if (oldestRequest > requestedAt - ORDER_TOLERANCE_MS) grantsInOrder += 1;
-                }
-                await release();
-            } while (now() < endsAt);
-        });
+    return async ({ clients }, durationMs) => {
+        const logs = await runCallers(clients, callers, 0, durationMs, (client) => client.acquire('hot'));
         return {
-            [COLUMN.grantRate]: (1000 * grants) / durationMs,
-            [COLUMN.inOrder]: (100 * grantsInOrder) / grants,
-            [COLUMN.served]: (100 * servedCallers.size) / callers,
+            [COLUMN.grantRate]: grantRate(logs, durationMs),
+            [COLUMN.served]: (100 * logs.filter(({ grants }) => grants > 0).length) / callers,
         };
     };
 }
@@ -146,10 +85,10 @@ export function hotKey(callers: number): Workload {
  * Measures the capacity of one key, and then offers it a multiple of that. Requests arrive at even intervals, whether
  * or not earlier ones have been served. Counting starts after two deadlines, when the queue has reached its full length.
  */
-export const overload: Workload = async (clients, durationMs, deployment) => {
+export const overload: Workload = async ({ clients }, durationMs) => {
     const { factor, workMs, deadlineMs, capacityCallers, capacityMs } = OVERLOAD;
-    const saturate = contended(capacityCallers, workMs, (client) => client.acquire('overload'));
-    const capacity = (await saturate(clients, capacityMs, deployment))[COLUMN.grantRate] ?? NaN;
+    const logs = await runCallers(clients, capacityCallers, workMs, capacityMs, (client) => client.acquire('overload'));
+    const capacity = grantRate(logs, capacityMs);
     const countsFrom = now() + 2 * deadlineMs;
     const endsAt = countsFrom + durationMs;
     let started = 0;
@@ -200,41 +139,54 @@ async function cycleRate(callers: number, durationMs: number, acquire: () => Pro
     return (1000 * cycles) / (now() - startedAt);
 }
 
-async function runCallers(
+function runCallers(
     clients: Clients,
     count: number,
-    caller: (client: LockClient, index: number) => Promise<void>,
-): Promise<void> {
-    await Promise.all(Array.from({ length: count }, (_, index) => caller(clientAt(clients, index), index)));
+    workMs: number,
+    durationMs: number,
+    acquire: Acquire,
+): Promise<CallerLog[]> {
+    return Promise.all(
+        Array.from({ length: count }, (_, index) =>
+            runCaller(() => acquire(clientAt(clients, index)), workMs, durationMs),
+        ),
+    );
 }
 
 function clientAt(clients: Clients, index: number): LockClient {
     return clients[index % clients.length] ?? clients[0];
 }
 
-/**
- * Counts the commands that ioredis sends in this process. The server's own statistics cannot tell them from the commands
- * that scripts run.
- *
- * @returns a function that stops counting and returns the count
- */
-function countCommands(): () => number {
-    // oxlint-disable-next-line typescript/unbound-method -- it is applied to the right receiver below
-    const { sendCommand } = Redis.prototype;
-    let count = 0;
-    Redis.prototype.sendCommand = function (...args) {
-        count += 1;
-        return sendCommand.apply(this, args);
-    };
-    return () => {
-        Redis.prototype.sendCommand = sendCommand;
-        return count;
+function contentionFigures(
+    logs: readonly CallerLog[],
+    commands: number,
+    cpuMicros: number,
+    durationMs: number,
+): Figures {
+    const grants = sum(logs.map((log) => log.grants));
+    const waits = logs.flatMap((log) => log.waits);
+    return {
+        [COLUMN.grantRate]: grantRate(logs, durationMs),
+        [COLUMN.p50Wait]: median(waits),
+        [COLUMN.p99Wait]: quantile(waits, 0.99),
+        [COLUMN.commands]: commands / grants,
+        [COLUMN.serverCpu]: cpuMicros / grants,
     };
 }
 
-async function serverCpuMicros(deployment: Deployment): Promise<number> {
-    const seconds = await Promise.all(['used_cpu_user', 'used_cpu_sys'].map((name) => readInfoField(deployment, name)));
-    return 1e6 * seconds.reduce((sum, value) => sum + Number(value), 0);
+function grantRate(logs: readonly CallerLog[], durationMs: number): number {
+    return (1000 * sum(logs.map(({ grants }) => grants))) / durationMs;
+}
+
+/** The CPU time of the server within the window of the callers that start now, in µs. */
+async function measureServerCpu(deployment: Deployment, windowMs: number): Promise<number> {
+    const readAfter = async (delayMs: number): Promise<number> => {
+        await sleep(delayMs);
+        const fields = ['used_cpu_user', 'used_cpu_sys'].map((name) => readInfoField(deployment, name));
+        return 1e6 * sum((await Promise.all(fields)).map(Number));
+    };
+    const [before, after] = await Promise.all([readAfter(LEAD_IN_MS), readAfter(LEAD_IN_MS + windowMs)]);
+    return after - before;
 }
 
 function newKey(): string {
