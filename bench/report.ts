@@ -1,13 +1,17 @@
 import { availableParallelism } from 'node:os';
-import { TTL_MS } from './adapters';
+import { TOOLKIT_POLL_INTERVAL_MS, TTL_MS } from './adapters';
+import type { LockAdapter } from './adapters';
 import { CHART_TITLE } from './chart';
 import type { ScenarioResult, Series } from './measure';
 import { PEER_POLL_INTERVAL_MS } from './peers';
-import { formatNumber, median, quantile } from './statistics';
+import type { Ratio } from './scenarios';
+import { estimate, estimateRatio, formatNumber, median } from './statistics';
+import { COST_COLUMNS } from './workloads';
 
 interface Environment {
     /** The version of each piece of measured software, by name. */
     readonly versions: Record<string, string>;
+    readonly rounds: number;
     readonly areCpusKeptAwake: boolean;
 }
 
@@ -16,29 +20,41 @@ longer than a request, and varies with the load on the host. \`npm run bench -- 
 `;
 
 /** Renders docs/benchmarks.md. */
-export function renderReport(sections: readonly string[], { versions, areCpusKeptAwake }: Environment): string {
+export function renderReport(sections: readonly string[], { versions, rounds, areCpusKeptAwake }: Environment): string {
     const software = Object.entries(versions).map(([name, version]) => `${name} ${version}`);
+    // The range misses the true median only if all rounds fall on the same side of it.
+    const confidencePercent = Math.floor(100 * (1 - 2 * 0.5 ** rounds));
     return `# Benchmarks
 
 ![${CHART_TITLE}](benchmarks.svg)
 
 \`npm run bench\` generates this page. Absolute figures depend on the machine, so run it on yours before you plan \
-capacity. A figure in parentheses is the ratio to the first row of its table.
+capacity. \`npm run bench -- --only contended,overload\` prints selected tables instead.
+
+Each figure is the median of ${rounds} rounds, followed in parentheses by the lowest and the highest round. A ratio \
+divides two figures of its column as they are printed, and is followed by the lowest and the highest ratio within a \
+round. If that range includes 1, the run does not show a difference.
+
+The row "toolkit algorithm" stands for the Redis lock that comes with pip-services. It is not that package, but the \
+benchmark's own implementation of its algorithm: \`SET NX PX\` polled every ${TOOLKIT_POLL_INTERVAL_MS} ms, and a \
+compare-and-delete script to release.
 
 ${sections.join('\n')}
 ## Method
 
 - The machine has ${availableParallelism()} cores and runs both the callers and Redis, without persistence. Versions: \
 ${software.join(', ')}.
-${areCpusKeptAwake ? CPUS_KEPT_AWAKE : ''}- All callers run in one process. Under contention they are spread over four clients, each with its own connections.
-- After a warm-up, the libraries take turns in short rounds. Each figure is the median of the rounds. A ratio in \
-parentheses compares a library with the first row of its table, round by round, so it can differ from the ratio of the \
-two medians.
-- Variation is the interquartile range of a figure across the rounds (the full range if there are only three), relative \
-to its median. Treat smaller differences as noise.
-- Every lock has a TTL of ${TTL_MS / 1000} s. The other libraries poll a contended key every ${PEER_POLL_INTERVAL_MS} \
-ms, which is the shortest of their defaults. A longer interval sends fewer commands, but leaves a released lock idle for \
-longer.
+${areCpusKeptAwake ? CPUS_KEPT_AWAKE : ''}- Unless a section says otherwise, all callers run in one process. Under \
+contention they are spread over four clients, each with its own connections.
+- After a warm-up, the rows of a table take turns in every round, in alternating order.
+- If rounds are independent, the range of ${rounds} is a ${confidencePercent}% confidence interval for their median. It \
+does not cover differences between machines, or between runs on a shared host.
+- Under contention, counting starts once all callers are running. A wait that is in progress at the end of a round is \
+measured until it is granted, but no new requests arrive. A wait as long as the round therefore means that the caller \
+starved, and would grow with a longer round.
+- Every lock has a TTL of ${TTL_MS / 1000} s. redis-semaphore and redlock poll a contended key every \
+${PEER_POLL_INTERVAL_MS} ms, which is the shorter of their defaults. A longer interval sends fewer commands, but leaves a \
+released lock idle for longer.
 - The simulated network is a local TCP proxy that delays traffic in both directions.
 - Commands per grant are those that the clients send, so a script counts as one. Redis CPU time includes the work that \
 scripts do.
@@ -46,39 +62,44 @@ scripts do.
 }
 
 export function renderSection({ scenario, roundTripMs, series }: ScenarioResult): string {
-    const [baseline] = series;
-    const columns = Object.keys(baseline?.samples ?? {});
+    const columns = Object.keys(series[0]?.samples ?? {});
     const rows = [
         ['', ...columns],
         ['---', ...columns.map(() => '--:')],
-        ...series.map((row) => [row.name, ...columns.map((column) => renderCell(row, baseline ?? row, column))]),
+        ...series.map(({ name, samples }) => [name, ...columns.map((column) => renderFigure(samples[column] ?? []))]),
+        ...scenario.ratios.map((ratio) => [
+            `**${ratio.of.name} ÷ ${ratio.to.length === 1 ? ratio.to[0]?.name : 'best other lock'}**`,
+            ...columns.map((column) => renderRatio(ratio, series, column)),
+        ]),
     ];
-    const variations = series.flatMap(({ samples }) => Object.values(samples).map(variationPercent));
     return `## ${scenario.title}
 
 ${scenario.description}
 
 ${scenario.legend}
 
-${renderTable(rows)}
+${rows.map((cells) => `| ${cells.join(' | ')} |`).join('\n')}
 
-Round trip to Redis: ${formatNumber(roundTripMs, 2)} ms. ${scenario.rounds} rounds of ${scenario.roundMs / 1000} s each. \
-Variation: typically ${Math.round(median(variations))}%, at most ${Math.round(Math.max(...variations))}%.
+Rounds of ${scenario.roundMs / 1000} s. Round trip to Redis: ${formatNumber(roundTripMs, 2)} ms.
 `;
 }
 
-function renderTable(rows: readonly (readonly string[])[]): string {
-    return rows.map((cells) => `| ${cells.join(' | ')} |`).join('\n');
+function renderFigure(samples: readonly number[]): string {
+    const { value, low, high } = estimate(samples);
+    return `${formatNumber(value)} (${formatNumber(low)}–${formatNumber(high)})`;
 }
 
-function renderCell(series: Series, baseline: Series, column: string): string {
-    const samples = series.samples[column] ?? [];
-    const figure = formatNumber(median(samples));
-    if (series === baseline || column.endsWith('(%)')) return figure;
-    const ratios = samples.map((sample, round) => sample / (baseline.samples[column]?.[round] ?? NaN));
-    return `${figure} (${formatNumber(median(ratios), 2)}×)`;
+function renderRatio({ of, to }: Ratio, series: readonly Series[], column: string): string {
+    const samplesOf = ({ name }: LockAdapter): number[] =>
+        series.find((row) => row.name === name)?.samples[column] ?? [];
+    const ascending = to.toSorted((a, b) => median(samplesOf(a)) - median(samplesOf(b)));
+    const best = ascending.at(COST_COLUMNS.has(column) ? 0 : -1);
+    if (best === undefined) return '';
+    const { value, low, high } = estimateRatio(samplesOf(of), samplesOf(best));
+    const divisor = to.length === 1 ? '' : `<br>${best.name}`;
+    return `**${formatRatio(value)}×** (${formatRatio(low)}–${formatRatio(high)})${divisor}`;
 }
 
-function variationPercent(samples: readonly number[]): number {
-    return (100 * (quantile(samples, 0.75) - quantile(samples, 0.25))) / (median(samples) || 1);
+function formatRatio(ratio: number): string {
+    return ratio >= 0.1 && ratio < 10 ? ratio.toFixed(2) : formatNumber(ratio, ratio < 1 ? 2 : 3);
 }

@@ -23,6 +23,9 @@ import { renderReport, renderSection } from './report';
 import { SCENARIOS } from './scenarios';
 import type { Scenario } from './scenarios';
 
+/** Odd, so that the median is a measured value. */
+const DEFAULT_ROUNDS = 5;
+
 const REPORT_PATH = 'docs/benchmarks.md';
 const CHART_PATH = 'docs/benchmarks.svg';
 
@@ -31,7 +34,9 @@ async function main(): Promise<void> {
         options: { only: { type: 'string' }, rounds: { type: 'string' }, 'allow-idle': { type: 'boolean' } },
     });
     const names = values.only?.split(',') ?? Object.keys(SCENARIOS);
-    const scenarios = new Map(names.map((name) => [name, selectScenario(name, values.rounds)]));
+    const scenarios = new Map(names.map((name) => [name, selectScenario(name)]));
+    const rounds = Number(values.rounds ?? DEFAULT_ROUNDS);
+    if (!Number.isInteger(rounds) || rounds % 2 !== 1) throw new Error('--rounds must be a positive odd integer.');
     const peerVersions = installPeers();
     const deployments = await startDeployments();
     const areCpusKeptAwake = values['allow-idle'] !== true && keepCpusAwake();
@@ -41,7 +46,7 @@ async function main(): Promise<void> {
         const deployment = deployments[scenario.deployment];
         if (['replicated', 'redlock'].includes(scenario.deployment)) await waitForGracePeriod(deployments.replicated);
         const startedAt = performance.now();
-        const series = await measure(scenario, deployment);
+        const series = await measure(scenario, deployment, rounds);
         const result = { scenario, series, roundTripMs: await measureRoundTrip(deployment) };
         results.set(name, result);
         console.log(`${renderSection(result)}Took ${Math.round((performance.now() - startedAt) / 1000)} s.\n`);
@@ -52,18 +57,16 @@ async function main(): Promise<void> {
     const versions = { 'Node.js': process.versions.node, Redis: redisVersion, ...peerVersions };
     writeFileSync(CHART_PATH, renderChart(results));
     const sections = [...results.values()].map(renderSection);
-    writeFileSync(REPORT_PATH, renderReport(sections, { versions, areCpusKeptAwake }));
+    writeFileSync(REPORT_PATH, renderReport(sections, { versions, rounds, areCpusKeptAwake }));
     execFileSync('npx', ['prettier', '--write', REPORT_PATH]);
 }
 
-function selectScenario(name: string, roundsArgument: string | undefined): Scenario {
+function selectScenario(name: string): Scenario {
     const scenario = new Map<string, Scenario>(Object.entries(SCENARIOS)).get(name);
     if (scenario === undefined) {
         throw new Error(`Unknown scenario "${name}". Choose from: ${Object.keys(SCENARIOS).join(', ')}.`);
     }
-    const rounds = Number(roundsArgument ?? scenario.rounds);
-    if (!Number.isInteger(rounds) || rounds < 1) throw new Error('--rounds must be a positive integer.');
-    return { ...scenario, rounds };
+    return scenario;
 }
 
 /** With the failover options or Redlock, a server grants nothing for one TTL after it starts. */

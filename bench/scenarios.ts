@@ -14,12 +14,16 @@ export interface Scenario {
     /** What the figures are, and which direction is better. */
     readonly legend: string;
     readonly deployment: DeploymentName;
-    /** Ratios are relative to the first adapter. */
     readonly adapters: readonly LockAdapter[];
+    readonly ratios: readonly Ratio[];
     readonly workloads: readonly Workload[];
-    /** Odd, so that the median is a measured value. */
-    readonly rounds: number;
     readonly roundMs: number;
+}
+
+/** A row that divides the figures of one adapter by those of another, or by the best of several in each column. */
+export interface Ratio {
+    readonly of: LockAdapter;
+    readonly to: readonly LockAdapter[];
 }
 
 const LIBRARIES = [redisSemaphore, redlock];
@@ -44,8 +48,11 @@ the next waiter with one \`PUBLISH\`, the least that a handoff through Redis can
         legend: CONTENTION_LEGEND,
         deployment: 'network',
         adapters: [thisLock, ...OTHER_LOCKS, publishLimit],
+        ratios: [
+            { of: thisLock, to: OTHER_LOCKS },
+            { of: thisLock, to: [publishLimit] },
+        ],
         workloads: [contended(50, 5, (client) => client.acquire('contended'))],
-        rounds: 5,
         roundMs: 2500,
     },
     hotKey: {
@@ -56,8 +63,8 @@ is served if it gets the lock at least once in the round.`,
         legend: 'Higher is better.',
         deployment: 'loopback',
         adapters: [thisLock, ...OTHER_LOCKS],
+        ratios: [{ of: thisLock, to: OTHER_LOCKS }],
         workloads: [hotKey(100)],
-        rounds: 5,
         roundMs: 1000,
     },
     overload: {
@@ -77,8 +84,8 @@ ${OVERLOAD.deadlineMs} ms after its arrival. The work stops when that signal abo
                 timeout: SHORTER_TIMEOUT_MS,
             })),
         ],
+        ratios: [],
         workloads: [overload],
-        rounds: 5,
         roundMs: 1500,
     },
     transfers: {
@@ -89,8 +96,8 @@ benchmark takes its mutexes one at a time in sorted order.`,
         legend: CONTENTION_LEGEND,
         deployment: 'network',
         adapters: [thisLock, ...LIBRARIES],
+        ratios: [{ of: thisLock, to: LIBRARIES }],
         workloads: [contended(50, 5, (client) => client.acquireAll(randomKeyPair(20)))],
-        rounds: 5,
         roundMs: 2000,
     },
     freeKeys: {
@@ -101,8 +108,8 @@ share a slot.`,
         legend: 'Round trips per acquire-and-release cycle: its duration divided by that of a `PING`. Lower is better.',
         deployment: 'network',
         adapters: [thisLock, redlock],
+        ratios: [{ of: thisLock, to: [redlock] }],
         workloads: [2, 100].map(uncontendedMultiKey),
-        rounds: 5,
         roundMs: 1000,
     },
     uncontended: {
@@ -113,8 +120,8 @@ also checks the wait queue and issues a fencing token, and it batches socket wri
         legend: THROUGHPUT_LEGEND,
         deployment: 'loopback',
         adapters: [thisLock, ...OTHER_LOCKS],
+        ratios: [{ of: thisLock, to: OTHER_LOCKS }],
         workloads: [1, 10, 100].map(uncontended),
-        rounds: 5,
         roundMs: 1000,
     },
     failover: {
@@ -126,8 +133,11 @@ and each acquisition also waits for the replica, so in production add the round 
         legend: THROUGHPUT_LEGEND,
         deployment: 'replicated',
         adapters: [defaultOptions, withGracePeriod, withReplica],
+        ratios: [
+            { of: withGracePeriod, to: [defaultOptions] },
+            { of: withReplica, to: [defaultOptions] },
+        ],
         workloads: [1, 100].map(uncontended),
-        rounds: 5,
         roundMs: 1000,
     },
     redlock: {
@@ -138,8 +148,8 @@ granting nodes have passed the fencing token.`,
         legend: THROUGHPUT_LEGEND,
         deployment: 'redlock',
         adapters: [thisLock, redlock].map((adapter) => onNodes(REDLOCK_NODES, adapter)),
+        ratios: [{ of: thisLock, to: [redlock] }],
         workloads: [1, 100].map(uncontended),
-        rounds: 5,
         roundMs: 1000,
     },
 } satisfies Record<string, Scenario>;

@@ -37,6 +37,9 @@ export const COLUMN = {
     completed: 'Completed/s',
 } as const;
 
+/** The columns in which the best of several locks is the one with the lowest figure. */
+export const COST_COLUMNS = new Set<string>([COLUMN.p50Wait, COLUMN.p99Wait, COLUMN.commands, COLUMN.serverCpu]);
+
 export const OVERLOAD = { factor: 4, workMs: 10, deadlineMs: 500, capacityCallers: 8, capacityMs: 1000 } as const;
 
 const now = (): number => performance.now();
