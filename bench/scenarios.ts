@@ -3,7 +3,17 @@ import type { LockAdapter } from './adapters';
 import { REDLOCK_NODES } from './deployments';
 import type { DeploymentName } from './deployments';
 import { redisSemaphore, redlock } from './peers';
-import { contended, hotKey, OVERLOAD, overload, randomKeyPair, uncontended, uncontendedMultiKey } from './workloads';
+import { PROCESS_ADAPTERS, PROCESSES } from './processes';
+import {
+    contended,
+    contendedInProcesses,
+    hotKey,
+    OVERLOAD,
+    overload,
+    randomKeyPair,
+    uncontended,
+    uncontendedMultiKey,
+} from './workloads';
 import type { Workload } from './workloads';
 
 /** One table of the report. */
@@ -53,6 +63,16 @@ the next waiter with one \`PUBLISH\`, the least that a handoff through Redis can
             { of: thisLock, to: [publishLimit] },
         ],
         workloads: [contended(50, 5, (client) => client.acquire('contended'))],
+        roundMs: 2500,
+    },
+    processes: {
+        title: 'One contended key, from separate processes',
+        description: `The same 50 callers, divided among ${PROCESSES} processes with one client each.`,
+        legend: CONTENTION_LEGEND,
+        deployment: 'network',
+        adapters: PROCESS_ADAPTERS,
+        ratios: [{ of: thisLock, to: LIBRARIES }],
+        workloads: [contendedInProcesses(50, 5)],
         roundMs: 2500,
     },
     hotKey: {

@@ -5,6 +5,7 @@ import { countCommands, LEAD_IN_MS, runCaller } from './callers';
 import type { CallerLog } from './callers';
 import { measureRoundTrip, readInfoField } from './deployments';
 import type { Deployment } from './deployments';
+import { runInProcesses } from './processes';
 import { median, quantile, sum } from './statistics';
 
 /** Each client stands for one instance of a service, and has its own connections. */
@@ -70,6 +71,18 @@ export function contended(callers: number, workMs: number, acquire: Acquire): Wo
             measureServerCpu(deployment, durationMs),
         ]);
         return contentionFigures(logs, commands, cpuMicros, durationMs);
+    };
+}
+
+/** Like {@link contended} on one key, with each client in a process of its own. */
+export function contendedInProcesses(callers: number, workMs: number): Workload {
+    return async ({ name }, durationMs, deployment) => {
+        const [results, cpuMicros] = await Promise.all([
+            runInProcesses({ adapterName: name, ports: deployment.ports, callers, workMs, durationMs }),
+            measureServerCpu(deployment, durationMs),
+        ]);
+        const logs = results.flatMap((result) => result.logs);
+        return contentionFigures(logs, sum(results.map(({ commands }) => commands)), cpuMicros, durationMs);
     };
 }
 
