@@ -11,6 +11,7 @@ import {
     OVERLOAD,
     overload,
     randomKeyPair,
+    starvation,
     uncontended,
     uncontendedMultiKey,
 } from './workloads';
@@ -118,6 +119,17 @@ benchmark takes its mutexes one at a time in sorted order.`,
         adapters: [thisLock, ...LIBRARIES],
         ratios: [{ of: thisLock, to: LIBRARIES }],
         workloads: [contended(50, 5, (client) => client.acquireAll(randomKeyPair(20)))],
+        roundMs: 2000,
+    },
+    starvation: {
+        title: 'A 10-key caller among single-key callers',
+        description: `40 callers each lock a random key out of 10 for 5 ms, while one more caller locks all 10 for 5 ms. \
+If it has no grants, it starved until the others stopped at the end of the round.`,
+        legend: 'More grants per second and a shorter wait are better.',
+        deployment: 'network',
+        adapters: [thisLock, ...LIBRARIES],
+        ratios: [],
+        workloads: [starvation(10, 40, 5)],
         roundMs: 2000,
     },
     freeKeys: {

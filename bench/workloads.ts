@@ -86,6 +86,24 @@ export function contendedInProcesses(callers: number, workMs: number): Workload 
     };
 }
 
+/** One caller wants all of `keyCount` keys, while each of the others wants a random one of them. */
+export function starvation(keyCount: number, singleKeyCallers: number, workMs: number): Workload {
+    const keyAt = (index: number): string => `starvation:${index}`;
+    const keys = Array.from({ length: keyCount }, (_, index) => keyAt(index));
+    const acquireOne: Acquire = (client) => client.acquire(keyAt(Math.floor(Math.random() * keyCount)));
+    return async ({ clients }, durationMs) => {
+        const [multiKey, singleKey] = await Promise.all([
+            runCaller(() => clients[0].acquireAll(keys), workMs, durationMs),
+            runCallers(clients, singleKeyCallers, workMs, durationMs, acquireOne),
+        ]);
+        return {
+            [`${keyCount}-key grants/s`]: grantRate([multiKey], durationMs),
+            [`Longest ${keyCount}-key wait (ms)`]: quantile(multiKey.waits, 1),
+            'Single-key grants/s': grantRate(singleKey, durationMs),
+        };
+    };
+}
+
 /** Callers release one key immediately and request it again. */
 export function hotKey(callers: number): Workload {
     return async ({ clients }, durationMs) => {
