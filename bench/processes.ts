@@ -31,11 +31,7 @@ let children: readonly ChildProcess[] | undefined;
 
 /** Divides the callers of one key among the child processes. */
 export function runInProcesses(job: Job): Promise<JobResult[]> {
-    children ??= Array.from({ length: PROCESSES }, () =>
-        fork(__filename).once('exit', () => {
-            throw new Error('A caller process has exited.');
-        }),
-    );
+    children ??= Array.from({ length: PROCESSES }, startChild);
     return Promise.all(
         children.map(async (child, index) => {
             child.send({ ...job, callers: Math.floor((job.callers + index) / PROCESSES) });
@@ -43,6 +39,15 @@ export function runInProcesses(job: Job): Promise<JobResult[]> {
             return result as JobResult;
         }),
     );
+}
+
+function startChild(): ChildProcess {
+    const child = fork(__filename).once('exit', () => {
+        throw new Error('A caller process has exited.');
+    });
+    // Before the servers stop, or the child would log connection errors.
+    process.prependOnceListener('exit', () => child.kill());
+    return child;
 }
 
 function serveJobs(): void {
