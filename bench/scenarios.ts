@@ -95,7 +95,7 @@ measures its capacity with ${OVERLOAD.capacityCallers} callers that never give u
 whether or not earlier ones have been served. Each needs the lock for ${OVERLOAD.workMs} ms, and has a signal that aborts \
 ${OVERLOAD.deadlineMs} ms after its arrival. The work stops when that signal aborts, as in \
 [Cancel a wait](recipes.md#cancel-a-wait). The rows differ in the options that end the wait.`,
-        legend: 'Critical sections that started, and that completed before their deadline; higher is better.',
+        legend: 'More completed critical sections are better. One that starts but misses its deadline is wasted work.',
         deployment: 'network',
         adapters: [
             thisLockGivingUp('`signal`', (signal) => ({ signal })),
