@@ -78,14 +78,14 @@ the next waiter with one \`PUBLISH\`, the least that a handoff through Redis can
     },
     hotKey: {
         title: 'Hot key with an empty critical section',
-        description: `100 callers on loopback release one key as soon as they get it, and request it again. In a fair \
+        description: `50 callers on loopback release one key as soon as they get it, and request it again. In a fair \
 lock every grant is then a handoff, whereas a polling lock lets the previous holder take the key straight back. A caller \
 is served if it gets the lock at least once in the round.`,
         legend: 'Higher is better.',
         deployment: 'loopback',
         adapters: [thisLock, ...OTHER_LOCKS],
         ratios: [{ of: thisLock, to: OTHER_LOCKS }],
-        workloads: [hotKey(100)],
+        workloads: [hotKey(50)],
         roundMs: 1000,
     },
     overload: {
@@ -153,7 +153,7 @@ also checks the wait queue and issues a fencing token, and it batches socket wri
         deployment: 'loopback',
         adapters: [thisLock, ...OTHER_LOCKS],
         ratios: [{ of: thisLock, to: OTHER_LOCKS }],
-        workloads: [1, 10, 100].map(uncontended),
+        workloads: [1, 100].map(uncontended),
         roundMs: 1000,
     },
     failover: {
