@@ -36,7 +36,7 @@ suite('redis-lock --config', () => {
     /** Asserts that `list` found the lock that every test holds. */
     function assertLists({ stdout, stderr }: CliResult, key: string): void {
         assert.strictEqual(stderr, '');
-        assert.match(stdout, new RegExp(`^${key} +exclusive`, 'm'));
+        assert.match(stdout, new RegExp(`^${key} +0 `, 'm'));
     }
 
     test("resolves the file's in-memory discovery and credential store, with placeholders from the environment", async () => {
