@@ -26,6 +26,7 @@ suite('Telemetry', () => {
             'redis_lock.acquire.exec_count': 0,
             'redis_lock.acquire.exec_errors': 0,
             'redis_lock.acquire.timeout': 0,
+            'redis_lock.acquire.aborted': 0,
             'redis_lock.acquire.waiting': 0,
             'redis_lock.lease.lost': 0,
             'redis_lock.lease.held': 0,
@@ -62,9 +63,9 @@ suite('Telemetry', () => {
             assert.deepEqual(recorder.counts, ['redis_lock.acquire.exec_count', 'redis_lock.acquire.exec_errors']);
         });
 
-        test('does not count a cancellation as an error', async () => {
+        test('counts a cancellation, but not as an error', async () => {
             await assertRejects(lock.acquire('trace', 'key', { signal: AbortSignal.abort() }), 'LOCK_ABORTED');
-            assert.deepEqual(recorder.counts, ['redis_lock.acquire.exec_count']);
+            assert.deepEqual(recorder.counts, ['redis_lock.acquire.exec_count', 'redis_lock.acquire.aborted']);
         });
 
         test('logs and times one hold, however often it is re-entered', async () => {
