@@ -133,7 +133,7 @@ end
 -- Must precede addHolder, which sets the expiry. Also drops one holder that has left, so that the set cannot grow.
 local function recordAcquisition(waiter)
     if not acquiredKey then return end
-    local oldest = redis.call('zrange', acquiredKey, 0, 0)[1]
+    local oldest = redis.call('zrangebyscore', acquiredKey, 0, '+inf', 'limit', 0, 1)[1]
     if oldest and remainingTtl(oldest) <= 0 then redis.call('zrem', acquiredKey, oldest) end
     redis.call('zadd', acquiredKey, nowMs, waiter)
 end
