@@ -13,7 +13,7 @@ import { POLL_INTERVAL_MS } from './LockStore';
 import type { AcquireReply, Contended, LockStore, Release, StoredLock, StoreListener } from './LockStore';
 import { probeOptions, probeScripts } from './probes';
 import { ReleaseQueue } from './ReleaseQueue';
-import { ACQUIRE, CHANNEL_PREFIX, EXTEND_KEY, INSPECT, RELEASE, RENEW, SHARED_VALUE, TRANSFER } from './scripts';
+import { ACQUIRE, CHANNEL_PREFIX, INSPECT, RELEASE, RENEW, RENEW_ACQUIRED, SHARED_VALUE, TRANSFER } from './scripts';
 import type { ContendedReply, GraceReply, InspectReply } from './scripts';
 
 /** A waiter polls this much later for each waiter ahead of it, so that a long queue does not flood Redis. */
@@ -115,7 +115,10 @@ export class RedisStore implements LockStore {
         const keys = permitsOf(holderId) === 1 ? [allKeys[0]] : allKeys;
         const send = (): Promise<unknown> => this.#connection.runReplicated(RENEW, keys, args, isSuccess);
         const renewal = this.#releases.request(key, holderId, send, isSuccess);
-        if (hasWaited && keys !== allKeys) this.#connection.run(EXTEND_KEY, allKeys.slice(-1), [ttl]).catch(() => 0);
+        if (hasWaited && keys !== allKeys) {
+            // It only serves `inspect`, so a failure does not matter.
+            this.#connection.run(RENEW_ACQUIRED, allKeys.slice(-1), [holderId, ttl]).catch(() => undefined);
+        }
         return (await renewal) === 1;
     }
 

@@ -372,9 +372,15 @@ grant(holderId, math.max(ttl, remaining))
 return 1
 `);
 
-/** Extends KEYS[1] to at least ARGV[1] ms, if it exists. For the acquiredKey, which an exclusive renewal does not pass. */
-export const EXTEND_KEY = defineScript(`
-return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), tonumber(ARGV[1])))
+/**
+ * Extends the acquiredKey, its only key, which the renewal of an exclusive lock does not pass.
+ *
+ * - ARGV[1]: holder id, which must still be listed
+ * - ARGV[2]: minimum TTL in ms
+ */
+export const RENEW_ACQUIRED = defineScript(`
+if not redis.call('zscore', KEYS[1], ARGV[1]) then return 0 end
+return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), tonumber(ARGV[2])))
 `);
 
 /**
@@ -397,6 +403,8 @@ ${GRACE_PERIOD_HELPER}
 ${HELPERS}
 local holderId, retainFor = ARGV[1], tonumber(ARGV[2] or 0)
 
+redis.call('zrem', acquiredKey, holderId)
+
 -- Hands an exclusive lock to the first waiter, if it stands by.
 local standby = lockValue == holderId and retainFor == 0 and redis.call('get', standbyKey)
 if standby and graceRemaining(ARGV[3]) <= 0 then
@@ -404,7 +412,6 @@ if standby and graceRemaining(ARGV[3]) <= 0 then
     local isFirst = waiter == redis.call('zrange', queueKey, 0, 0)[1]
     -- Clients ignore the empty message, which only finds out whether the waiter is dead.
     if isFirst and (not isLivenessDetectable(waiter) or notify(waiter, '')) then
-        redis.call('zrem', acquiredKey, holderId)
         recordAcquisition(waiter)
         grant(waiter, tonumber(ttl))
         notify(waiter, string.format('%.0f %s ', nowMicros, nonce) .. waiter)
@@ -422,7 +429,6 @@ end
 local wasFirstWaiter = firstWaiter() == holderId
 redis.call('zrem', queueKey, holderId)
 if wasFirstWaiter then redis.call('del', standbyKey) end
-if retainFor == 0 then redis.call('zrem', acquiredKey, holderId) end
 local wasHeld = remainingTtl(holderId) > 0
 local wasShared = redis.call('zrem', holdersKey, holderId) == 1
 if wasHeld and wasShared and sharedLimitOf(holderId) then
