@@ -69,8 +69,11 @@ export class Nemesis {
             return;
         }
         // The worst moment: the replica misses a grant, and its client continues only after the failover.
-        primary.afterScript.add(({ script, socket }, reply) => {
-            if (!['ACQUIRE', 'TRANSFER'].includes(script) || !isGrant(reply) || random.chance(0.5)) return false;
+        const scripts = random.pick([['ACQUIRE', 'TRANSFER'], ['ACQUIRE', 'TRANSFER'], ['RELEASE']]);
+        primary.afterScript.add(({ key, script, socket }, reply) => {
+            // A release counts if it has passed the lock to a waiter.
+            const isHeld = isGrant(reply) && primary.redis.call('exists', key) === 1;
+            if (!scripts.includes(script) || !isHeld || random.chance(0.5)) return false;
             socket.delay('replies', random.between(0, 50));
             time.after(0, () => this.#failOver(primary), null);
             return true;
