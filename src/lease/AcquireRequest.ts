@@ -159,7 +159,11 @@ function resolveMaxHoldTime({ method, options }: RawAcquireCall, minHoldTime: nu
         throw invalid('maxHoldTime', `at least ${MIN_TTL_MS} milliseconds, or Infinity`, maxHoldTime);
     }
     if (maxHoldTime >= minHoldTime) return Math.ceil(maxHoldTime);
-    throw invalid('maxHoldTime', `at least minHoldTime (${minHoldTime} ms)`, maxHoldTime);
+    const origin = options.maxHoldTime === undefined ? ' (from options.max_hold_time)' : '';
+    throw badArgument(
+        'maxHoldTime',
+        `must be at least minHoldTime (${minHoldTime} ms), but is ${maxHoldTime}${origin}.`,
+    );
 }
 
 function resolveTimeout(timeout: number | undefined, method: AcquireMethod, ttl: number): number {

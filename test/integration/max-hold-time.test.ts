@@ -3,7 +3,7 @@ import { inspect } from 'node:util';
 import { assert } from 'chai';
 import type { AcquireOptions, Lease, RedisLock } from '../../src';
 import { assertRejects } from '../support/assertRejects';
-import { createLock, openLock } from '../support/locks';
+import { createLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { openObservedLock, TelemetryRecorder } from '../support/telemetry';
 import { waitFor } from '../support/waitFor';
@@ -64,13 +64,24 @@ suite('maxHoldTime', () => {
 
     suite('as options.max_hold_time', () => {
         setup(async () => {
-            lock = await openLock({ ...redis.settings, 'options.ttl': 10 * MINUTE, 'options.max_hold_time': MINUTE });
+            lock = await openObservedLock(recorder, {
+                ...redis.settings,
+                'options.ttl': 10 * MINUTE,
+                'options.max_hold_time': MINUTE,
+            });
         });
 
         test('applies to leases and ILock locks', async () => {
             await lock.withLock(null, 'key', () => assertExpiresWithin(MINUTE));
             await lock.acquireLock(null, 'key', 10 * MINUTE);
             await assertExpiresWithin(MINUTE);
+        });
+
+        test('warns once when it shortens the TTL of a lock that is not renewed', async () => {
+            await lock.acquire(null, 'renewed', { ttl: 10 * MINUTE });
+            for (const key of ['a', 'b']) await lock.acquireLock(null, key, 10 * MINUTE);
+            assert.lengthOf(recorder.warnings, 1);
+            assert.match(recorder.warnings.join(), /options\.max_hold_time .*"a" to 60000 ms/);
         });
 
         test('is overridden by a call', async () => {
