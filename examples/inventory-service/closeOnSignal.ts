@@ -13,7 +13,10 @@ const SHUTDOWN_TIMEOUT_MS = 25_000;
 export function closeOnSignal(container: ProcessContainer): void {
     const shutDown = (): void => {
         process.off('SIGINT', shutDown).off('SIGTERM', shutDown);
-        setTimeout(() => process.exit(1), SHUTDOWN_TIMEOUT_MS);
+        setTimeout(() => {
+            console.error('The shutdown timed out. Locks that are still held expire after their TTL.');
+            process.exit(1);
+        }, SHUTDOWN_TIMEOUT_MS);
         container.close(Context.fromTraceId('shutdown')).then(
             () => process.exit(0),
             // The container has already logged the error.
