@@ -5,6 +5,10 @@ import { ExitCode } from '../exitCodes';
 import { formatTable, print, printJson } from '../output';
 import type { Target } from '../target';
 
+/** The columns before the details, with their gaps. */
+const LABELS_WIDTH = 'warning  notifications  '.length;
+const MIN_DETAILS_WIDTH = 40;
+
 /**
  * Prints what works on a deployment and which guarantee it gives. Warnings do not affect the exit code.
  *
@@ -18,6 +22,13 @@ export async function doctor(target: Target, key: string, options: { readonly js
 }
 
 function toRows({ status, check, message, remedy }: Finding): string[][] {
-    const row = [status, check, message];
-    return remedy === undefined ? [row] : [row, ['', '', `Fix: ${remedy}`]];
+    const lines = [...wrap(message), ...(remedy === undefined ? [] : wrap(`Fix: ${remedy}`))];
+    return lines.map((line, index) => (index === 0 ? [status, check, line] : ['', '', line]));
+}
+
+/** Breaks text between words on a terminal. Elsewhere each message stays on one line, for grep. */
+function wrap(text: string): string[] {
+    if (!process.stdout.isTTY) return [text];
+    const width = Math.max(MIN_DETAILS_WIDTH, process.stdout.columns - LABELS_WIDTH);
+    return text.match(new RegExp(`\\S.{0,${width - 1}}(?=\\s|$)|\\S+`, 'g')) ?? [text];
 }
