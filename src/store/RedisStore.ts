@@ -13,6 +13,7 @@ import { POLL_INTERVAL_MS } from './LockStore';
 import type { AcquireReply, Contended, LockStore, Release, StoredLock, StoreListener } from './LockStore';
 import { probeOptions, probeScripts } from './probes';
 import { ReleaseQueue } from './ReleaseQueue';
+import type { Obstacle } from './ReleaseQueue';
 import { ACQUIRE, CHANNEL_PREFIX, INSPECT, RELEASE, RENEW, RENEW_ACQUIRED, SHARED_VALUE, TRANSFER } from './scripts';
 import type { ContendedReply, GraceReply, InspectReply } from './scripts';
 
@@ -96,7 +97,7 @@ export class RedisStore implements LockStore {
         // Any client can publish to the channel, so the nonce must be unguessable.
         const nonce = ticket !== undefined && this.#acceptsHandoff() ? randomUUID() : undefined;
         const send = (): Promise<unknown> => this.#sendAcquire(key, holderId, ttl, ticket, nonce);
-        const reply = (await this.#releases.request(key, holderId, send, isSuccess)) as
+        const reply = (await this.#releases.request(key, holderId, send, obstacleOf)) as
             number | ContendedReply | GraceReply;
         if (typeof reply === 'number') return { status: 'granted', fencingToken: reply };
         if (reply[0] === 'grace') throw this.#gracePeriodError(key, reply);
@@ -105,7 +106,7 @@ export class RedisStore implements LockStore {
 
     async transfer(key: string, previousHolderId: string, holderId: string, ttl: number): Promise<number | undefined> {
         const send = (): Promise<number> => this.#sendTransfer(key, previousHolderId, holderId, ttl);
-        return (await this.#releases.request(key, holderId, send, isSuccess)) || undefined;
+        return (await this.#releases.request(key, holderId, send, obstacleOf)) || undefined;
     }
 
     async renew(key: string, holderId: string, ttl: number, hasWaited = false): Promise<boolean> {
@@ -114,7 +115,7 @@ export class RedisStore implements LockStore {
         // A script with a single key also works while its Cluster slot is being migrated.
         const keys = permitsOf(holderId) === 1 ? [allKeys[0]] : allKeys;
         const send = (): Promise<unknown> => this.#connection.runReplicated(RENEW, keys, args, isSuccess);
-        const renewal = this.#releases.request(key, holderId, send, isSuccess);
+        const renewal = this.#releases.request(key, holderId, send, obstacleOf);
         if (hasWaited && keys !== allKeys) {
             // It only serves `inspect`, so a failure does not matter.
             this.#connection.run(RENEW_ACQUIRED, allKeys.slice(-1), [holderId, ttl]).catch(() => undefined);
@@ -128,7 +129,7 @@ export class RedisStore implements LockStore {
 
     async inspect(key: string): Promise<StoredLock> {
         const send = (): Promise<unknown> => this.#connection.run(INSPECT, this.#keysFor(key), []);
-        const reply = await this.#releases.request(key, undefined, send, () => false);
+        const reply = await this.#releases.request(key, undefined, send, () => ({}));
         const [pttl, waiters, holderIds, firstWaiterIds, times] = reply as InspectReply;
         const expiresIn = pttl === -1 ? Infinity : Math.max(pttl, 0);
         const acquiredAt = new Map<string, number>();
@@ -188,7 +189,7 @@ export class RedisStore implements LockStore {
     }
 
     #toContended([, ticket, position, pttl, value]: ContendedReply, nonce: string | undefined): Contended {
-        const holderId = value === '' || value === SHARED_VALUE ? undefined : value;
+        const holderId = exclusiveHolderOf(value);
         // A foreign holder does not notify the first waiter when it releases.
         const isBehindForeignHolder = position === 0 && holderId !== undefined && parseHolderId(holderId) === undefined;
         const expectsNotification = this.#connection.isSubscribed && !isBehindForeignHolder;
@@ -219,6 +220,17 @@ export class RedisStore implements LockStore {
 /** Whether ACQUIRE, TRANSFER or RENEW succeeded, and therefore wrote. */
 function isSuccess(reply: unknown): boolean {
     return typeof reply === 'number' && reply > 0;
+}
+
+/** What made ACQUIRE, TRANSFER or RENEW fail. */
+function obstacleOf(reply: unknown): Obstacle | undefined {
+    if (reply === 0) return {};
+    const [status, , , , value = ''] = Array.isArray(reply) ? (reply as ContendedReply) : [];
+    return status === 'contended' ? { holderId: exclusiveHolderOf(value) } : undefined;
+}
+
+function exclusiveHolderOf(lockValue: string): string | undefined {
+    return lockValue === '' || lockValue === SHARED_VALUE ? undefined : lockValue;
 }
 
 async function scanLockKeys(primary: Primary, pattern: string): Promise<string[]> {

@@ -1,4 +1,4 @@
-import { failedServer, isRetryable } from '../errors';
+import { isRetryable, outageOf } from '../errors';
 import { LinkedList } from '../LinkedList';
 import type { ListNode } from '../LinkedList';
 import { RETRY_BATCH_SIZE, RetryScheduler } from '../retry';
@@ -9,62 +9,60 @@ import type { Release } from './LockStore';
 /** Enough for the releases within a typical replication lag. */
 const RECENT_RELEASE_COUNT = 1000;
 
-/** The number of lists over which the operations are spread by their key, so that searching one stays cheap. */
+/** The number of buckets over which the operations are spread by their key, so that searching one stays cheap. */
 const BUCKET_COUNT = 1024;
 
-type Operation = PendingRequest | PendingRelease;
+/** What stood in the way of a request. Without a holder id, it can have been any holder of the key. */
+export interface Obstacle {
+    readonly holderId?: string | undefined;
+}
 
-/** An acquire, transfer, renewal or inspection that has not settled. */
-class PendingRequest {
-    readonly node: ListNode<Operation>;
+/** The unfinished operations on some keys, each in the order in which they began. */
+interface Bucket {
+    readonly requests: LinkedList<PendingRequest>;
+    readonly releases: LinkedList<PendingRelease>;
+}
+
+/** An acquire, transfer, renewal or inspection. */
+interface PendingRequest {
     readonly key: string;
     readonly holderId: string | undefined;
+    /** Undefined once it has settled. */
     result: Promise<unknown> | undefined;
-
-    constructor(bucket: LinkedList<Operation>, key: string, holderId: string | undefined) {
-        this.node = bucket.add(this);
-        this.key = key;
-        this.holderId = holderId;
-    }
-
-    earlierReleases(): PendingRelease[] {
-        return this.node.findEarlier(
-            (other): other is PendingRelease => other instanceof PendingRelease && other.release.key === this.key,
-            RETRY_BATCH_SIZE,
-        );
-    }
 }
 
 /** A release that has not been delivered. It is either being sent, or waits for its retry. */
 class PendingRelease {
-    readonly node: ListNode<Operation>;
     readonly release: Release;
+    readonly sequence: number;
+    readonly node: ListNode<PendingRelease>;
     sending: Promise<unknown> | undefined;
     retry: ListNode<Retry> | undefined;
+    readonly #earlierRequests: readonly PendingRequest[];
 
-    constructor(bucket: LinkedList<Operation>, release: Release) {
-        this.node = bucket.add(this);
+    constructor({ requests, releases }: Bucket, release: Release, sequence: number) {
         this.release = release;
+        this.sequence = sequence;
+        this.node = releases.add(this);
+        this.#earlierRequests = requests.toArray(
+            ({ key, holderId }) => key === release.key && holderId === release.holderId,
+        );
     }
 
-    earlierRequestsOfHolder(): PendingRequest[] {
-        const { key, holderId } = this.release;
-        return this.node.findEarlier(
-            (other): other is PendingRequest =>
-                other instanceof PendingRequest && other.key === key && other.holderId === holderId,
-        );
+    /** The results of its holder's earlier requests that have not settled yet. */
+    unsettledRequests(): Promise<unknown>[] {
+        return this.#earlierRequests.flatMap(({ result }) => result ?? []);
     }
 }
 
 /**
  * Delivers the releases, rollbacks and transfers back of one connection, through any outage. Nothing else retries them.
  *
- * It knows the unfinished operations on each key in the order in which they began. Everything is sent at once, and
- * normally replies arrive in that order. An earlier operation that is still unfinished when a reply arrives has been
- * overtaken, because it failed or is being resent. That matters in two cases:
+ * Every operation is sent at once, and normally they take effect in that order. But one that fails or is resent can be
+ * overtaken, which matters in two cases:
  *
- * - **A request has overtaken a release,** and may have been refused because of it. So the release is delivered first,
- *   and the request is sent again.
+ * - **A request has overtaken a release,** and was refused because of it. So the release is delivered, and the request
+ *   is sent again.
  * - **A release has overtaken a request of its own holder,** which could recreate or extend the lock. So the release is
  *   sent again once that request has settled.
  *
@@ -74,7 +72,8 @@ export class ReleaseQueue {
     readonly #send: (release: Release) => Promise<unknown>;
     readonly #mayHaveRunSince: (time: number) => boolean;
     /** A Map by key would cost 20% more CPU under load, for the reason given at {@link LinkedList}. */
-    readonly #buckets = Array.from<LinkedList<Operation> | undefined>({ length: BUCKET_COUNT });
+    readonly #buckets = Array.from<Bucket | undefined>({ length: BUCKET_COUNT });
+    #sequence = 0;
     readonly #retries = new RetryScheduler();
     /** A ring buffer of delivered releases. */
     readonly #recent: Release[] = [];
@@ -93,7 +92,7 @@ export class ReleaseQueue {
     }
 
     get isEmpty(): boolean {
-        return this.#buckets.every((bucket) => bucket?.isEmpty !== false);
+        return this.#buckets.every((bucket) => bucket?.releases.isEmpty !== false);
     }
 
     /**
@@ -102,8 +101,9 @@ export class ReleaseQueue {
      * @returns whether the holder held the lock
      */
     add(release: Release): Promise<boolean> {
-        const pending = new PendingRelease(this.#bucketOf(release.key), release);
-        if (!this.#dropIfUnneeded(pending)) return (pending.sending = this.#attempt(pending));
+        const pending = this.#enqueue(release);
+        if (this.#mayHaveEffect(pending)) return (pending.sending = this.#attempt(pending));
+        this.#finish(pending);
         return Promise.resolve(false);
     }
 
@@ -111,24 +111,24 @@ export class ReleaseQueue {
      * Sends any other request for a key, so that it takes effect in order with the releases.
      *
      * @param holderId the holder whose lock the request can create or extend, if any
-     * @param isConclusive whether a reply stands even if an earlier release is missing, as a grant does
+     * @param obstacleOf returns undefined for a reply that no missing release could change, such as a grant
      */
     request<Reply>(
         key: string,
         holderId: string | undefined,
         send: () => Promise<Reply>,
-        isConclusive: (reply: Reply) => boolean,
+        obstacleOf: (reply: Reply) => Obstacle | undefined,
     ): Promise<Reply> {
-        const request = new PendingRequest(this.#bucketOf(key), key, holderId);
-        return (request.result = this.#runRequest(request, send, isConclusive));
+        const request: PendingRequest = { key, holderId, result: undefined };
+        return (request.result = this.#runRequest(request, send, obstacleOf));
     }
 
     /** Sends the recent releases again, because after a failover the new primary may have a grant but not its release. */
     repeatRecent(server: string): void {
         for (const release of this.#recent) {
-            if (this.#repeating.has(release) || release.expiresAt <= monotonicNow()) continue;
+            if (this.#repeating.has(release) || this.#isAbandoned(release)) continue;
             this.#repeating.add(release);
-            this.#scheduleRetry(new PendingRelease(this.#bucketOf(release.key), release), server);
+            this.#scheduleRetry(this.#enqueue(release), server);
         }
     }
 
@@ -140,48 +140,55 @@ export class ReleaseQueue {
     async #runRequest<Reply>(
         request: PendingRequest,
         send: () => Promise<Reply>,
-        isConclusive: (reply: Reply) => boolean,
+        obstacleOf: (reply: Reply) => Obstacle | undefined,
     ): Promise<Reply> {
+        const { requests, releases } = this.#bucketOf(request.key);
+        const sequence = this.#sequence;
+        const isEarlier = (pending: PendingRelease): boolean =>
+            pending.sequence < sequence && pending.release.key === request.key;
+        const node = requests.add(request);
         try {
+            // Noted now, because a release that is retried can overtake this request and finish before its reply is read.
+            let earlier = releases.toArray(isEarlier, RETRY_BATCH_SIZE);
             const reply = await send();
-            let overtaken = isConclusive(reply) ? [] : request.earlierReleases();
-            if (overtaken.length === 0) return reply;
-            for (; overtaken.length > 0; overtaken = request.earlierReleases()) {
-                await Promise.all(overtaken.map((pending) => (pending.sending ??= this.#attempt(pending))));
+            if (earlier.length === 0 || !mayInclude(earlier, obstacleOf(reply))) return reply;
+            while ((earlier = releases.toArray(isEarlier, RETRY_BATCH_SIZE)).length > 0) {
+                await Promise.all(earlier.map((pending) => (pending.sending ??= this.#attempt(pending))));
             }
             return await send();
         } finally {
-            request.node.remove();
+            node.remove();
+            request.result = undefined;
         }
     }
 
     async #attempt(pending: PendingRelease): Promise<boolean> {
+        const { release } = pending;
         pending.retry?.remove();
         let wasHeld: boolean;
         try {
-            wasHeld = Boolean(await this.#send(pending.release));
+            wasHeld = Boolean(await this.#send(release));
         } catch (error) {
             pending.sending = undefined;
-            if (!isRetryable(error)) this.#finish(pending);
-            else if (!this.#dropIfUnneeded(pending)) this.#scheduleRetry(pending, failedServer(error));
+            const isStillNeeded = isRetryable(error) && this.#mayHaveEffect(pending) && !this.#isAbandoned(release);
+            if (isStillNeeded) this.#scheduleRetry(pending, outageOf(error));
+            else this.#finish(pending);
             throw error;
         }
-        const overtaken = pending.earlierRequestsOfHolder();
+        const overtaken = pending.unsettledRequests();
         if (overtaken.length > 0) {
-            const requests = overtaken.map(async ({ result }) => result);
-            pending.sending = Promise.allSettled(requests).then(() => this.#attempt(pending));
+            pending.sending = Promise.allSettled(overtaken).then(() => this.#attempt(pending));
             pending.sending.catch(() => undefined);
         } else {
-            const { release } = pending;
             if (!this.#repeating.has(release)) this.#recent[this.#deliveredCount++ % RECENT_RELEASE_COUNT] = release;
             this.#finish(pending);
         }
         return wasHeld;
     }
 
-    #scheduleRetry(pending: PendingRelease, server: string): void {
-        pending.retry = this.#retries.add(server, () => {
-            if (this.#isClosed || pending.release.expiresAt <= monotonicNow()) {
+    #scheduleRetry(pending: PendingRelease, outage: string): void {
+        pending.retry = this.#retries.add(outage, () => {
+            if (this.#isAbandoned(pending.release)) {
                 this.#finish(pending);
                 return undefined;
             }
@@ -194,11 +201,16 @@ export class ReleaseQueue {
     }
 
     /** If no request of the holder can have run, there is nothing to release. That keeps a long outage from piling up. */
-    #dropIfUnneeded(pending: PendingRelease): boolean {
-        if (this.#mayHaveRunSince(pending.release.requestedAt) || pending.earlierRequestsOfHolder().length > 0)
-            return false;
-        this.#finish(pending);
-        return true;
+    #mayHaveEffect(pending: PendingRelease): boolean {
+        return this.#mayHaveRunSince(pending.release.requestedAt) || pending.unsettledRequests().length > 0;
+    }
+
+    #isAbandoned({ expiresAt }: Release): boolean {
+        return this.#isClosed || expiresAt <= monotonicNow();
+    }
+
+    #enqueue(release: Release): PendingRelease {
+        return new PendingRelease(this.#bucketOf(release.key), release, this.#sequence++);
     }
 
     #finish({ release, node }: PendingRelease): void {
@@ -206,10 +218,17 @@ export class ReleaseQueue {
         node.remove();
     }
 
-    #bucketOf(key: string): LinkedList<Operation> {
+    #bucketOf(key: string): Bucket {
         let index = 0;
         for (let offset = 0; offset < key.length; offset++)
             index = (31 * index + key.charCodeAt(offset)) % BUCKET_COUNT;
-        return (this.#buckets[index] ??= new LinkedList());
+        return (this.#buckets[index] ??= { requests: new LinkedList(), releases: new LinkedList() });
     }
+}
+
+/** Whether a batch of releases, or those that did not fit into it, may remove an obstacle. */
+function mayInclude(batch: readonly PendingRelease[], obstacle: Obstacle | undefined): boolean {
+    if (obstacle === undefined) return false;
+    if (obstacle.holderId === undefined || batch.length === RETRY_BATCH_SIZE) return true;
+    return batch.some(({ release }) => release.holderId === obstacle.holderId);
 }

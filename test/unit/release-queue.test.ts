@@ -1,8 +1,9 @@
 /* The interleavings that a real server produces too rarely. integration/undelivered-releases has the outages. */
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
-import { badOption } from '../../src/errors';
+import { badOption, serverError } from '../../src/errors';
 import { RETRY_BATCH_SIZE } from '../../src/retry';
+import { forcedRelease } from '../../src/store/LockStore';
 import type { Release } from '../../src/store/LockStore';
 import { ReleaseQueue } from '../../src/store/ReleaseQueue';
 import { assertRejects } from '../support/assertRejects';
@@ -40,8 +41,14 @@ suite('ReleaseQueue', () => {
         return queue.add({ key: 'key', holderId, requestedAt: 0, retainUntil: 0, expiresAt: Infinity, ...terms });
     }
 
-    function request(holderId: string, key = 'key'): Promise<boolean> {
-        return queue.request(key, holderId, () => send(`request ${holderId}`), Boolean);
+    /** @param obstacle the holder that a refusal names */
+    function request(holderId: string, obstacle?: string): Promise<boolean> {
+        return queue.request(
+            'key',
+            holderId,
+            () => send(`request ${holderId}`),
+            (isGranted) => (isGranted ? undefined : { holderId: obstacle }),
+        );
     }
 
     /** Waits for the message with this index, answers it, and lets the queue react. */
@@ -59,7 +66,7 @@ suite('ReleaseQueue', () => {
     }
 
     test('sends nothing twice if replies arrive in order', async () => {
-        const results = Promise.all([request('a'), release('a'), request('b')]);
+        const results = Promise.all([request('a'), release('a'), request('b', 'another holder')]);
         for (const [index, reply] of [true, true, false].entries()) sent[index]?.reply(reply);
         assert.deepEqual(await results, [true, true, false]);
         assert.deepEqual(names(), ['request a', 'release a', 'request b']);
@@ -74,6 +81,15 @@ suite('ReleaseQueue', () => {
         await answer(2, true);
         assert.deepEqual(await results, [true, true]);
         assert.deepEqual(names(), ['release a', 'request b', 'request b']);
+    });
+
+    test('repeats a refused request although the retry of the release that it overtook has finished first', async () => {
+        await failToRelease('a');
+        const result = request('b', 'a');
+        await answer(2, true);
+        await answer(1, false);
+        await answer(3, true);
+        assert.isTrue(await result);
     });
 
     test('fails a refused request while the release that it overtook cannot be delivered', async () => {
@@ -128,6 +144,18 @@ suite('ReleaseQueue', () => {
         await failToRelease('a', {}, outageError('first'));
         await failToRelease('b', { key: 'another key' }, outageError('second'));
         await waitFor(() => sent.length, 4);
+    });
+
+    test('does not let a migrating slot delay the other releases of its server', async () => {
+        const migration = serverError('CONNECTION_FAILED', 'memory', 'is unavailable', { reason: 'TRYAGAIN' });
+        await failToRelease('a', {}, migration);
+        await failToRelease('b', { key: 'another key' });
+        await waitFor(() => sent.length, 4);
+    });
+
+    test('does not keep a forced release that has failed', async () => {
+        await failToRelease('a', forcedRelease('key', 'a'));
+        assert.isTrue(queue.isEmpty);
     });
 
     test('drops a release once its key has expired', async () => {
