@@ -1,5 +1,6 @@
 import { assert } from 'chai';
 import type { AcquireOptions, Lease, RedisLock } from '../../src';
+import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
 import { POLL_INTERVAL_MS } from '../../src/store/LockStore';
 import { ACQUIRE, RELEASE } from '../../src/store/scripts';
 import { assertRejects } from '../support/assertRejects';
@@ -163,6 +164,14 @@ suite('Handoff', () => {
         const standby = await standBy(rival);
         // Each message makes the waiter poll, which replaces its nonce.
         for (const nonce of ['guess', standby.nonce, 'undefined']) await assertOnlyPolls(standby, nonce);
+    });
+
+    test('a copy of a handoff cannot replace its fencing token', async () => {
+        const { lease, nonce, holderId, channel } = await standBy(rival);
+        const forgeries = ['junk', nonce].map((forged) => ['publish', channel, `1 ${forged} ${holderId}`]);
+        const keys = scriptKeysFor('key');
+        await redis.client.multi([['evalsha', RELEASE.sha, keys.length, ...keys, first.holderId], ...forgeries]).exec();
+        assert.isAbove((await lease).fencingToken, first.fencingToken);
     });
 
     test('a handoff grants nothing once the connection has been lost, because the server may be deposed', async () => {
