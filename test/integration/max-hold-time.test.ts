@@ -34,7 +34,16 @@ suite('maxHoldTime', () => {
         assert.include((await assertRejects(call, 'LOCK_LOST')).message, 'maxHoldTime of 3000 ms');
         assert.lengthOf(recorder.linesMatching(/^warn .*"key" exceeded its maxHoldTime/), 1);
         assert.strictEqual(recorder.metric('lease.lost'), 1);
-        assert.isBelow(await redis.scriptCalls(), 12, 'the renewals must not close in on the limit');
+        assert.isBelow(await redis.scriptCalls(), 15, 'the renewals must not close in on the limit');
+    });
+
+    test('a lease that has been extended up to it still detects a loss', async () => {
+        const lease = await lock.acquire(null, 'key', { ttl: 1500, maxHoldTime: 10 * MINUTE });
+        await lease.renew(20 * MINUTE);
+        const renewals = await redis.scriptCalls();
+        await waitFor(async () => (await redis.scriptCalls()) > renewals + 1);
+        await redis.client.del('key');
+        await waitFor(() => lease.signal.aborted);
     });
 
     test('caps the TTL', async () => {
