@@ -8,7 +8,7 @@ import { LockProcess } from '../support/LockProcess';
 import { connectionSettings, openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { isLocked, waitForWaiters } from '../support/lockState';
-import { holdersKey } from '../support/redisKeys';
+import { holdersKey, queueKey } from '../support/redisKeys';
 import { RedisServer } from '../support/RedisServer';
 import { TcpProxy } from '../support/TcpProxy';
 import { WaiterGroup } from '../support/WaiterGroup';
@@ -242,6 +242,25 @@ suite('Redlock', () => {
             assert.deepEqual(order, [0, 1, 2]);
         });
     }
+
+    test('the first waiter keeps its turn while a release is slow to reach the other nodes', async () => {
+        const proxies = await Promise.all(nodes.slice(1).map(({ port }) => TcpProxy.start(port)));
+        const options = { 'options.grace_period': 0, 'options.ttl': 600_000, 'options.command_timeout': 60_000 };
+        const slow = await open({ ...connectionSettings([nodes[0], ...proxies]), ...options });
+        const lease = await slow.acquire(null, 'key');
+        for (const { client } of nodes) await waitFor(() => client.exists('key'));
+        const rival = await open();
+        const waiter = rival.acquire(null, 'key');
+        await waitForWaiters(rival, 'key', 1);
+        const [waiterId] = await nodes[0].client.zrange(queueKey('key'), '0', '0');
+        for (const proxy of proxies) proxy.partition();
+        const scripts = await nodes[1].scriptCalls();
+        const released = lease.release();
+        await waitFor(async () => (await nodes[1].scriptCalls()) > scripts + 6);
+        for (const proxy of proxies) proxy.heal();
+        await released;
+        assert.strictEqual((await waiter).holderId, waiterId);
+    });
 
     test('inspect ignores a value that blocks nobody, on a minority without the first node', async () => {
         await nodes[2].client.set('key', 'another client');
