@@ -99,7 +99,9 @@ export class Driver {
             return client.evalsha(sha, keys.length, ...keys, ...args);
         // `client.evalsha` passes the arguments through `Array.prototype.flat`, which costs 10% of throughput.
         const command = new Command('evalsha', undefined, DECODE_AS_TEXT);
-        command.args = [sha, String(keys.length)].concat(keys, args.map(String));
+        command.args = [sha, String(keys.length)];
+        for (const key of keys) command.args.push(key);
+        for (const argument of args) command.args.push(String(argument));
         return client.sendCommand(command) as Promise<unknown>;
     }
 
