@@ -1,5 +1,5 @@
 import { isRetryable, outageOf } from '../errors';
-import { LinkedList } from '../LinkedList';
+import { ListTable } from '../LinkedList';
 import type { ListNode } from '../LinkedList';
 import { RETRY_BATCH_SIZE, RetryScheduler } from '../retry';
 import type { Retry } from '../retry';
@@ -9,50 +9,27 @@ import type { Release } from './LockStore';
 /** Enough for the releases within a typical replication lag. */
 const RECENT_RELEASE_COUNT = 1000;
 
-/** The number of buckets over which the operations are spread by their key, so that searching one stays cheap. */
-const BUCKET_COUNT = 1024;
-
 /** What stood in the way of a request. Without a holder id, it can have been any holder of the key. */
 export interface Obstacle {
     readonly holderId?: string | undefined;
 }
 
-/** The unfinished operations on some keys, each in the order in which they began. */
-interface Bucket {
-    readonly requests: LinkedList<PendingRequest>;
-    readonly releases: LinkedList<PendingRelease>;
-}
-
-/** An acquire, transfer, renewal or inspection. */
+/** An acquire, transfer, renewal or inspection that has not settled. */
 interface PendingRequest {
     readonly key: string;
     readonly holderId: string | undefined;
-    /** Undefined once it has settled. */
+    /** That of the next release. */
+    readonly sequence: number;
     result: Promise<unknown> | undefined;
 }
 
 /** A release that has not been delivered. It is either being sent, or waits for its retry. */
-class PendingRelease {
+interface PendingRelease {
     readonly release: Release;
     readonly sequence: number;
-    readonly node: ListNode<PendingRelease>;
+    node: ListNode<PendingRelease> | undefined;
     sending: Promise<unknown> | undefined;
     retry: ListNode<Retry> | undefined;
-    readonly #earlierRequests: readonly PendingRequest[];
-
-    constructor({ requests, releases }: Bucket, release: Release, sequence: number) {
-        this.release = release;
-        this.sequence = sequence;
-        this.node = releases.add(this);
-        this.#earlierRequests = requests.toArray(
-            ({ key, holderId }) => key === release.key && holderId === release.holderId,
-        );
-    }
-
-    /** The results of its holder's earlier requests that have not settled yet. */
-    unsettledRequests(): Promise<unknown>[] {
-        return this.#earlierRequests.flatMap(({ result }) => result ?? []);
-    }
 }
 
 /**
@@ -71,8 +48,10 @@ class PendingRelease {
 export class ReleaseQueue {
     readonly #send: (release: Release) => Promise<unknown>;
     readonly #mayHaveRunSince: (time: number) => boolean;
-    /** A Map by key would cost 20% more CPU under load, for the reason given at {@link LinkedList}. */
-    readonly #buckets = Array.from<Bucket | undefined>({ length: BUCKET_COUNT });
+    /** By key and holder id. */
+    readonly #requests = new ListTable<PendingRequest>();
+    /** By key. */
+    readonly #releases = new ListTable<PendingRelease>();
     #sequence = 0;
     readonly #retries = new RetryScheduler();
     /** A ring buffer of delivered releases. */
@@ -92,7 +71,7 @@ export class ReleaseQueue {
     }
 
     get isEmpty(): boolean {
-        return this.#buckets.every((bucket) => bucket?.releases.isEmpty !== false);
+        return this.#releases.isEmpty;
     }
 
     /**
@@ -119,7 +98,7 @@ export class ReleaseQueue {
         send: () => Promise<Reply>,
         obstacleOf: (reply: Reply) => Obstacle | undefined,
     ): Promise<Reply> {
-        const request: PendingRequest = { key, holderId, result: undefined };
+        const request: PendingRequest = { key, holderId, sequence: this.#sequence, result: undefined };
         return (request.result = this.#runRequest(request, send, obstacleOf));
     }
 
@@ -142,11 +121,11 @@ export class ReleaseQueue {
         send: () => Promise<Reply>,
         obstacleOf: (reply: Reply) => Obstacle | undefined,
     ): Promise<Reply> {
-        const { requests, releases } = this.#bucketOf(request.key);
-        const sequence = this.#sequence;
+        const { key, holderId, sequence } = request;
+        const releases = this.#releases.listFor(key);
         const isEarlier = (pending: PendingRelease): boolean =>
-            pending.sequence < sequence && pending.release.key === request.key;
-        const node = requests.add(request);
+            pending.sequence < sequence && pending.release.key === key;
+        const node = this.#requests.listFor(key, holderId).add(request);
         try {
             // Noted now, because a release that is retried can overtake this request and finish before its reply is read.
             let earlier = releases.toArray(isEarlier, RETRY_BATCH_SIZE);
@@ -158,7 +137,6 @@ export class ReleaseQueue {
             return await send();
         } finally {
             node.remove();
-            request.result = undefined;
         }
     }
 
@@ -170,12 +148,11 @@ export class ReleaseQueue {
             wasHeld = Boolean(await this.#send(release));
         } catch (error) {
             pending.sending = undefined;
-            const isStillNeeded = isRetryable(error) && this.#mayHaveEffect(pending) && !this.#isAbandoned(release);
-            if (isStillNeeded) this.#scheduleRetry(pending, outageOf(error));
+            if (isRetryable(error) && this.#isStillNeeded(pending)) this.#scheduleRetry(pending, outageOf(error));
             else this.#finish(pending);
             throw error;
         }
-        const overtaken = pending.unsettledRequests();
+        const overtaken = this.#requestsBefore(pending).map(({ result }) => result);
         if (overtaken.length > 0) {
             pending.sending = Promise.allSettled(overtaken).then(() => this.#attempt(pending));
             pending.sending.catch(() => undefined);
@@ -188,7 +165,7 @@ export class ReleaseQueue {
 
     #scheduleRetry(pending: PendingRelease, outage: string): void {
         pending.retry = this.#retries.add(outage, () => {
-            if (this.#isAbandoned(pending.release)) {
+            if (!this.#isStillNeeded(pending)) {
                 this.#finish(pending);
                 return undefined;
             }
@@ -202,7 +179,18 @@ export class ReleaseQueue {
 
     /** If no request of the holder can have run, there is nothing to release. That keeps a long outage from piling up. */
     #mayHaveEffect(pending: PendingRelease): boolean {
-        return this.#mayHaveRunSince(pending.release.requestedAt) || pending.unsettledRequests().length > 0;
+        return this.#mayHaveRunSince(pending.release.requestedAt) || this.#requestsBefore(pending).length > 0;
+    }
+
+    #isStillNeeded(pending: PendingRelease): boolean {
+        return !this.#isAbandoned(pending.release) && this.#mayHaveEffect(pending);
+    }
+
+    /** The unsettled requests of the same holder and key that began before the release. */
+    #requestsBefore({ release: { key, holderId }, sequence }: PendingRelease): PendingRequest[] {
+        return this.#requests
+            .listFor(key, holderId)
+            .toArray((request) => request.sequence <= sequence && request.key === key && request.holderId === holderId);
     }
 
     #isAbandoned({ expiresAt }: Release): boolean {
@@ -210,19 +198,15 @@ export class ReleaseQueue {
     }
 
     #enqueue(release: Release): PendingRelease {
-        return new PendingRelease(this.#bucketOf(release.key), release, this.#sequence++);
+        const sequence = this.#sequence++;
+        const pending: PendingRelease = { release, sequence, node: undefined, sending: undefined, retry: undefined };
+        pending.node = this.#releases.listFor(release.key).add(pending);
+        return pending;
     }
 
     #finish({ release, node }: PendingRelease): void {
         this.#repeating.delete(release);
-        node.remove();
-    }
-
-    #bucketOf(key: string): Bucket {
-        let index = 0;
-        for (let offset = 0; offset < key.length; offset++)
-            index = (31 * index + key.charCodeAt(offset)) % BUCKET_COUNT;
-        return (this.#buckets[index] ??= { requests: new LinkedList(), releases: new LinkedList() });
+        node?.remove();
     }
 }
 
