@@ -93,15 +93,9 @@ export class RedisStore implements LockStore {
         this.#connection.checkSubscription();
     }
 
-    async acquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply> {
-        // Any client can publish to the channel, so the nonce must be unguessable.
-        const nonce = ticket !== undefined && this.#acceptsHandoff() ? randomUUID() : undefined;
-        const send = (): Promise<unknown> => this.#sendAcquire(key, holderId, ttl, ticket, nonce);
-        const reply = (await this.#releases.request(key, holderId, send, obstacleOf)) as
-            number | ContendedReply | GraceReply;
-        if (typeof reply === 'number') return { status: 'granted', fencingToken: reply };
-        if (reply[0] === 'grace') throw this.#gracePeriodError(key, reply);
-        return this.#toContended(reply, this.#acceptsHandoff() ? nonce : undefined);
+    acquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply> {
+        const send = (): Promise<AcquireReply> => this.#sendAcquire(key, holderId, ttl, ticket);
+        return this.#releases.request(key, holderId, send, (reply) => (reply.status === 'granted' ? undefined : reply));
     }
 
     async transfer(key: string, previousHolderId: string, holderId: string, ttl: number): Promise<number | undefined> {
@@ -147,17 +141,24 @@ export class RedisStore implements LockStore {
         return [...lockKeys].map((lockKey) => lockKey.slice(prefix.length));
     }
 
-    #sendAcquire(key: string, holderId: string, ttl: number, ticket?: number, nonce?: string): Promise<unknown> {
+    async #sendAcquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply> {
+        // Any client can publish to the channel, so the nonce must be unguessable.
+        const nonce = ticket !== undefined && this.#acceptsHandoff() ? randomUUID() : undefined;
         const grace = this.#gracePeriod.grantArguments();
         // The uncontended path sends no more than it needs.
         const keys = ticket === undefined ? this.#keysFor(key).slice(0, 3) : this.#keysFor(key);
         const isPlain = grace.length === 0 && ticket === undefined;
         const args = isPlain ? [holderId, ttl] : [holderId, ttl, ticket ?? '', nonce ?? '', ...grace];
-        return this.#connection.runReplicated(ACQUIRE, keys, args, isSuccess).then((reply) => {
-            // If the connection dropped while the request was in flight, a restarted server may have granted it.
-            const hasMissedHoldOff = grace.length === 0 && isSuccess(reply) && this.#gracePeriod.mayHaveRestarted;
-            return hasMissedHoldOff ? this.#sendAcquire(key, holderId, ttl, ticket, nonce) : reply;
-        });
+        const reply = (await this.#connection.runReplicated(ACQUIRE, keys, args, isSuccess)) as
+            number | ContendedReply | GraceReply;
+        if (typeof reply !== 'number') {
+            if (reply[0] === 'grace') throw this.#gracePeriodError(key, reply);
+            return this.#toContended(reply, this.#acceptsHandoff() ? nonce : undefined);
+        }
+        // If the connection dropped while the request was in flight, a restarted server may have granted it.
+        if (grace.length === 0 && this.#gracePeriod.mayHaveRestarted)
+            return this.#sendAcquire(key, holderId, ttl, ticket);
+        return { status: 'granted', fencingToken: reply };
     }
 
     #sendRelease({ key, holderId, retainUntil, returnTo }: Release): Promise<unknown> {
@@ -222,11 +223,9 @@ function isSuccess(reply: unknown): boolean {
     return typeof reply === 'number' && reply > 0;
 }
 
-/** What made ACQUIRE, TRANSFER or RENEW fail. */
+/** TRANSFER and RENEW do not say what made them fail. */
 function obstacleOf(reply: unknown): Obstacle | undefined {
-    if (reply === 0) return {};
-    const [status, , , , value = ''] = Array.isArray(reply) ? (reply as ContendedReply) : [];
-    return status === 'contended' ? { holderId: exclusiveHolderOf(value) } : undefined;
+    return reply === 0 ? {} : undefined;
 }
 
 function exclusiveHolderOf(lockValue: string): string | undefined {

@@ -11,6 +11,11 @@ import { monotonicNow, sleep, yieldToEventLoop } from '../../time';
 export class FencingBarrier {
     /** The earliest release time of each grant on the monotonic clock, roughly in ascending order. */
     readonly #releaseTimes = new Map<string, number>();
+    #waitingReleases = 0;
+
+    get isWaiting(): boolean {
+        return this.#waitingReleases > 0;
+    }
 
     delayReleaseUntil(grantId: string, releaseTime: number): void {
         const now = monotonicNow();
@@ -25,12 +30,14 @@ export class FencingBarrier {
     /** Returns undefined if the grant may be released immediately. */
     wait(grantId: string): Promise<void> | undefined {
         const releaseTime = this.#releaseTimes.get(grantId) ?? 0;
-        return releaseTime > monotonicNow() ? waitUntil(releaseTime) : undefined;
+        return releaseTime > monotonicNow() ? this.#waitUntil(releaseTime) : undefined;
     }
-}
 
-async function waitUntil(time: number): Promise<void> {
-    // A timer takes at least 1 ms, and usually only microseconds are missing.
-    if (time > monotonicNow() + 1) await sleep(time - monotonicNow());
-    while (time > monotonicNow()) await yieldToEventLoop();
+    async #waitUntil(time: number): Promise<void> {
+        this.#waitingReleases += 1;
+        // A timer takes at least 1 ms, and usually only microseconds are missing.
+        if (time > monotonicNow() + 1) await sleep(time - monotonicNow());
+        while (time > monotonicNow()) await yieldToEventLoop();
+        this.#waitingReleases -= 1;
+    }
 }
