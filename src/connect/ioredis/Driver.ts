@@ -5,6 +5,7 @@ import { startTimer, stopTimer } from '../../time';
 import type { Script } from '../Script';
 import { checkClusterNode, clusterAddressOf, observeClient } from './clientEvents';
 import type { ClientEvents } from './clientEvents';
+import { EvalshaCommand } from './EvalshaCommand';
 import { isClusterClient } from './RedisClient';
 import type { Argument, NodeClient, RedisClient } from './RedisClient';
 import { StallDetector } from './StallDetector';
@@ -23,8 +24,6 @@ export interface Primary {
     /** Sends one command, without resending it. */
     call(command: string, ...args: Argument[]): Promise<unknown>;
 }
-
-const DECODE_AS_TEXT = { replyEncoding: 'utf8' } as const;
 
 /**
  * The only way to ioredis from outside this directory. It hides the differences between standalone, Sentinel and
@@ -97,12 +96,7 @@ export class Driver {
         // The application's client may come from another version of ioredis, with a different Command class.
         if (!(client instanceof Redis || client instanceof Cluster))
             return client.evalsha(sha, keys.length, ...keys, ...args);
-        // `client.evalsha` passes the arguments through `Array.prototype.flat`, which costs 10% of throughput.
-        const command = new Command('evalsha', undefined, DECODE_AS_TEXT);
-        command.args = [sha, String(keys.length)];
-        for (const key of keys) command.args.push(key);
-        for (const argument of args) command.args.push(String(argument));
-        return client.sendCommand(command) as Promise<unknown>;
+        return client.sendCommand(new EvalshaCommand(sha, keys, args)) as Promise<unknown>;
     }
 
     /** Uploads and runs a script. Unlike SCRIPT LOAD, this reaches the shard of the keys. */
