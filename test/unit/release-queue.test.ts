@@ -2,6 +2,7 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
 import { badOption, serverError } from '../../src/errors';
+import { LinkedList } from '../../src/LinkedList';
 import { RETRY_BATCH_SIZE } from '../../src/retry';
 import { forcedRelease } from '../../src/store/LockStore';
 import type { Release } from '../../src/store/LockStore';
@@ -184,5 +185,32 @@ suite('ReleaseQueue', () => {
         await Promise.all(failures);
         assert.lengthOf(sent, 2);
         assert.isTrue(queue.isEmpty);
+    });
+
+    test('does not retry a release if the request ahead of it failed later, and cannot have run either', async () => {
+        mayHaveRun = false;
+        const failure = assertRejects(request('a'));
+        await failToRelease('a');
+        await answer(0, outageError());
+        await failure;
+        await waitFor(() => queue.isEmpty);
+        assert.lengthOf(sent, 2);
+    });
+
+    test('does not search all pending requests of a hot key for each release', () => {
+        const count = 2000;
+        // oxlint-disable-next-line typescript/unbound-method -- it is applied to the right receiver below
+        const { toArray } = LinkedList.prototype;
+        let visits = 0;
+        LinkedList.prototype.toArray = function (matches, limit) {
+            visits += toArray.call(this).length;
+            return toArray.call(this, matches, limit);
+        };
+        afterTest(() => (LinkedList.prototype.toArray = toArray));
+        mayHaveRun = false;
+        for (let index = 0; index < count; index++) void request(`holder ${index}`);
+        for (let index = 0; index < count; index++) void release(`holder ${index}`);
+        assert.lengthOf(sent, 2 * count);
+        assert.isBelow(visits, count ** 2 / 50);
     });
 });
