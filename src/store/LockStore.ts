@@ -26,8 +26,8 @@ export const MAX_LISTED_WAITERS = 10;
  * reservation by calling `acquire` again. A notification only means "retry" and grants nothing, so it may be lost, late
  * or duplicated. If the first waiter has polled just before, the release skips that round trip with a {@link Handoff}.
  *
- * Every operation is atomic on each server. It is also idempotent, provided that a holder id is never used again after its release.
- * Durations are in milliseconds.
+ * Every operation is atomic on each server. It is also idempotent, provided that the caller accepts no grant for a
+ * holder id that it has released. Durations are in milliseconds.
  */
 export interface LockStore {
     /** Identifies the store in messages. Contains no credentials. */

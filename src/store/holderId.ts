@@ -1,6 +1,6 @@
 /*
- * A holder id identifies one acquisition, and is never used again after its release. It is the value of the lock key, so `redis-cli GET`
- * shows who holds a lock:
+ * A holder id identifies one acquisition, which ends for good with its release. It is the value of the lock key, so
+ * `redis-cli GET` shows who holds a lock:
  *
  *     web-1:42:9f86d081884c7d65:17~+3;at=1767225600000;resumed;trace=4bf92f35;owner=job 7
  *
