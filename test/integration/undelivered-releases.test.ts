@@ -3,6 +3,7 @@ import { createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
+import { FencingBarrier } from '../../src/store/redlock/FencingBarrier';
 import { ACQUIRE, INSPECT, RELEASE, TRANSFER } from '../../src/store/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
@@ -11,6 +12,7 @@ import { waitForWaiters } from '../support/lockState';
 import { RedisServer } from '../support/RedisServer';
 import { realTime, stubTime } from '../support/stubTime';
 import { TcpProxy } from '../support/TcpProxy';
+import { openObservedLock, TelemetryRecorder } from '../support/telemetry';
 import { waitFor } from '../support/waitFor';
 
 /** Longer than any test, so that no renewal or expiry can explain a result. */
@@ -116,6 +118,30 @@ suite('Releases during an outage', () => {
         assert.isTrue(await lease.release());
         for (const [index, { port }] of servers.entries()) proxies[index]?.redirect(port);
         assert.isNotNull(await retryUntilAnswered(() => redlock.tryAcquire(null, 'key')));
+    });
+
+    test('close warns of the releases that it gives up', async () => {
+        const recorder = new TelemetryRecorder();
+        const settings = { ...proxy.settings, ...OPTIONS, 'options.command_timeout': 1000 };
+        const observed = await openObservedLock(recorder, settings);
+        const lease = await observed.acquire(null, 'key');
+        redirect(CLOSED_PORT);
+        await lease.release();
+        await observed.close(null);
+        assert.lengthOf(recorder.linesMatching(/^warn .*Closing with undelivered releases/), 1);
+    });
+
+    test('close waits for a Redlock release that is delayed because the clocks of the nodes differ', async () => {
+        const redlock = await openLock({ ...connectionSettings(servers), ...OPTIONS, 'options.topology': 'redlock' });
+        // oxlint-disable-next-line typescript/unbound-method -- it is applied to the right receiver below
+        const { delayReleaseUntil } = FencingBarrier.prototype;
+        FencingBarrier.prototype.delayReleaseUntil = function (grantId) {
+            delayReleaseUntil.call(this, grantId, realTime.monotonicNow() + 200);
+        };
+        afterTest(() => (FencingBarrier.prototype.delayReleaseUntil = delayReleaseUntil));
+        await redlock.acquire(null, 'key');
+        await redlock.close(null);
+        for (const { client } of servers) await waitFor(() => client.exists('key'), 0);
     });
 
     suite('while the server replies LOADING', () => {
