@@ -152,9 +152,11 @@ export class ReleaseQueue {
             else this.#finish(pending);
             throw error;
         }
-        const overtaken = this.#requestsBefore(pending).map(({ result }) => result);
+        const overtaken = this.#requestsBefore(pending);
         if (overtaken.length > 0) {
-            pending.sending = Promise.allSettled(overtaken).then(() => this.#attempt(pending));
+            pending.sending = Promise.allSettled(overtaken.flatMap(({ result }) => result ?? [])).then(() =>
+                this.#attempt(pending),
+            );
             pending.sending.catch(() => undefined);
         } else {
             if (!this.#repeating.has(release)) this.#recent[this.#deliveredCount++ % RECENT_RELEASE_COUNT] = release;
