@@ -4,6 +4,7 @@ import type { ListNode } from '../LinkedList';
 import { RETRY_BATCH_SIZE, RetryScheduler } from '../retry';
 import type { Retry } from '../retry';
 import { monotonicNow } from '../time';
+import { sequenceOf } from './holderId';
 import type { Release } from './LockStore';
 
 /** Enough for the releases within a typical replication lag. */
@@ -121,11 +122,11 @@ export class ReleaseQueue {
         send: () => Promise<Reply>,
         obstacleOf: (reply: Reply) => Obstacle | undefined,
     ): Promise<Reply> {
-        const { key, holderId, sequence } = request;
+        const { key, holderId = '', sequence } = request;
         const releases = this.#releases.listFor(key);
         const isEarlier = (pending: PendingRelease): boolean =>
             pending.sequence < sequence && pending.release.key === key;
-        const node = this.#requests.listFor(key, holderId).add(request);
+        const node = this.#requests.listFor(key, sequenceOf(holderId)).add(request);
         try {
             // Noted now, because a release that is retried can overtake this request and finish before its reply is read.
             let earlier = releases.toArray(isEarlier, RETRY_BATCH_SIZE);
@@ -191,7 +192,7 @@ export class ReleaseQueue {
     /** The unsettled requests of the same holder and key that began before the release. */
     #requestsBefore({ release: { key, holderId }, sequence }: PendingRelease): PendingRequest[] {
         return this.#requests
-            .listFor(key, holderId)
+            .listFor(key, sequenceOf(holderId))
             .toArray((request) => request.sequence <= sequence && request.key === key && request.holderId === holderId);
     }
 

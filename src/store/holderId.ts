@@ -92,6 +92,12 @@ export function permitsOf(holderId: string): number {
     return parseHolderId(holderId)?.permits ?? 1;
 }
 
+/** The short part that tells the holder ids of one client apart: the sequence number and its flags. */
+export function sequenceOf(holderId: string): string {
+    const end = holderId.indexOf(';');
+    return end < 0 ? holderId : holderId.slice(holderId.lastIndexOf(':', end) + 1, end);
+}
+
 function encodeTraceId(traceId: string): string {
     // encodeURIComponent throws on an unpaired surrogate, which truncation can produce.
     return encodeURIComponent(traceId.slice(0, MAX_TRACE_ID_LENGTH).replace(/\p{Surrogate}/gu, '?'));
