@@ -106,8 +106,9 @@ export class RedisStore implements LockStore {
     async renew(key: string, holderId: string, ttl: number, hasWaited = false): Promise<boolean> {
         const args = [holderId, ttl, ...this.#gracePeriod.reclaimArguments()];
         const allKeys = this.#keysFor(key);
-        // A script with a single key also works while its Cluster slot is being migrated.
-        const keys = permitsOf(holderId) === 1 ? [allKeys[0]] : allKeys;
+        // A script with a single key also works while its Cluster slot is being migrated. But on a Redlock node, the
+        // holder may so far have only a reservation.
+        const keys = permitsOf(holderId) === 1 && this.#settings.topology !== 'redlock' ? [allKeys[0]] : allKeys;
         const send = (): Promise<unknown> => this.#connection.runReplicated(RENEW, keys, args, isSuccess);
         const renewal = this.#releases.request(key, holderId, send, obstacleOf);
         if (hasWaited && keys !== allKeys) {

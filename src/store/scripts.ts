@@ -339,7 +339,7 @@ return nowMicros
 `);
 
 /**
- * Extends a lease. An exclusive holder passes only the lock key.
+ * Extends a lease. An exclusive holder passes only the lock key, unless it may also be in the queue.
  *
  * - ARGV[1]: holder id
  * - ARGV[2]: minimum TTL in ms
@@ -349,7 +349,7 @@ return nowMicros
  */
 export const RENEW = defineScript(`
 -- Fast path: an exclusive lock.
-if redis.call('get', KEYS[1]) == ARGV[1] then
+if #KEYS == 1 and redis.call('get', KEYS[1]) == ARGV[1] then
     redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), tonumber(ARGV[2])))
     return 1
 end
@@ -367,7 +367,8 @@ local holderId, ttl = ARGV[1], tonumber(ARGV[2])
 redis.call('zremrangebyscore', holdersKey, 0, nowMs)
 local remaining = remainingTtl(holderId)
 if remaining <= 0 and not (mayReclaim() and canGrant(holderId)) then return 0 end
--- This also dequeues the holder: a stale snapshot may list it as a waiter, whose reservation would shorten the lease.
+-- This also dequeues the holder. A stale snapshot or a Redlock node may list it as a waiter, and the claim of its
+-- reservation would shorten the lease.
 grant(holderId, math.max(ttl, remaining))
 return 1
 `);

@@ -2,6 +2,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import { isLockError } from '../../src';
 import type { RedisLock } from '../../src';
+import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
+import { PRIORITY_TICKET } from '../../src/store/LockStore';
+import { ACQUIRE } from '../../src/store/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { LockProcess } from '../support/LockProcess';
@@ -260,6 +263,19 @@ suite('Redlock', () => {
         for (const proxy of proxies) proxy.heal();
         await released;
         assert.strictEqual((await waiter).holderId, waiterId);
+    });
+
+    test('a late request for a vote cannot shorten what a renewal has confirmed on a reservation', async () => {
+        const lock = await open({ 'options.grace_period': 0 });
+        const lease = await lock.acquire(null, 'key', { ttl: 600_000, autoRenew: false });
+        const { client } = nodes[2];
+        await waitFor(() => client.exists('key'));
+        await client.zadd(queueKey('key'), -(Date.now() + 600_000), lease.holderId);
+        await lease.renew(1_200_000);
+        await waitFor(async () => (await client.pttl('key')) > 600_000);
+        const keys = scriptKeysFor('key');
+        await client.eval(ACQUIRE.text, keys.length, ...keys, lease.holderId, 1000, PRIORITY_TICKET);
+        assert.isAbove(await client.pttl('key'), 600_000);
     });
 
     test('inspect ignores a value that blocks nobody, on a minority without the first node', async () => {
