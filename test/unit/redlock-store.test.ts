@@ -1,0 +1,37 @@
+import { assert } from 'chai';
+import { NEW_TICKET } from '../../src/store/LockStore';
+import type { Release } from '../../src/store/LockStore';
+import { MemoryStore } from '../../src/store/MemoryStore';
+import { RedlockStore } from '../../src/store/redlock/RedlockStore';
+
+const TTL_MS = 3_600_000;
+
+function releaseOf(holderId: string): Release {
+    return { key: 'key', holderId, requestedAt: 0, retainUntil: 0, expiresAt: Infinity };
+}
+
+suite('RedlockStore, after a rollback during a request', () => {
+    let nodes: MemoryStore[];
+    let store: RedlockStore;
+
+    setup(() => {
+        nodes = [new MemoryStore(), new MemoryStore(), new MemoryStore()];
+        store = new RedlockStore(nodes);
+    });
+
+    async function assertNoVotes(): Promise<void> {
+        for (const node of nodes) assert.isEmpty((await node.inspect('key')).holderIds);
+    }
+
+    test('does not ask the other nodes once the coordinator has granted the key', async () => {
+        await Promise.all([store.acquire('key', 'caller', TTL_MS, NEW_TICKET), store.release(releaseOf('caller'))]);
+        await assertNoVotes();
+    });
+
+    test('does not repeat a split vote', async () => {
+        for (const node of nodes.slice(1)) await node.acquire('key', 'rival', TTL_MS);
+        const acquiring = store.acquire('key', 'caller', TTL_MS);
+        await Promise.all([acquiring, store.release(releaseOf('caller')), store.release(releaseOf('rival'))]);
+        await assertNoVotes();
+    });
+});
