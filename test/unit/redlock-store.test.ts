@@ -1,8 +1,9 @@
 import { assert } from 'chai';
-import { NEW_TICKET } from '../../src/store/LockStore';
+import { NEW_TICKET, QUEUE_TTL_MS } from '../../src/store/LockStore';
 import type { Release } from '../../src/store/LockStore';
 import { MemoryStore } from '../../src/store/MemoryStore';
 import { RedlockStore } from '../../src/store/redlock/RedlockStore';
+import { monotonicNow } from '../../src/time';
 
 const TTL_MS = 3_600_000;
 
@@ -26,6 +27,16 @@ suite('RedlockStore, after a rollback during a request', () => {
     test('does not ask the other nodes once the coordinator has granted the key', async () => {
         await Promise.all([store.acquire('key', 'caller', TTL_MS, NEW_TICKET), store.release(releaseOf('caller'))]);
         await assertNoVotes();
+    });
+
+    test('keeps delivering its own rollback for longer than a short TTL, because a request may be resent', async () => {
+        const [coordinator, node] = nodes as [MemoryStore, MemoryStore];
+        await coordinator.acquire('key', 'rival', TTL_MS);
+        let expiresAt = 0;
+        node.release = async (release) => Boolean((expiresAt = release.expiresAt));
+        const startedAt = monotonicNow();
+        await store.acquire('key', 'caller', 100);
+        assert.isAtLeast(expiresAt, startedAt + QUEUE_TTL_MS);
     });
 
     test('does not repeat a split vote', async () => {
