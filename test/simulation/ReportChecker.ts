@@ -1,5 +1,6 @@
 import { isLockError } from '../../src/index';
 import type { Lease } from '../../src/index';
+import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
 import type { FakeServer } from './FakeServer';
 import type { Ledger, Tenure } from './Ledger';
 import type { Simulator } from './Simulator';
@@ -137,6 +138,10 @@ export class ReportChecker {
         const servers = this.#ledger.serversOf(claim.machine, claim.requestedAt);
         // A refusal writes nothing, so not even options.replicas can tell that it comes from a deposed primary.
         if (servers.some((server) => !this.#simulator.servers.includes(server))) return;
+        // Without options.replicas, a failover can lose a grant and keep the reservation that preceded it.
+        const hasOnlyReservation = ({ redis }: FakeServer): boolean =>
+            Number(redis.call('zscore', scriptKeysFor(original.key)[1], original.holderId)) < 0;
+        if (this.#simulator.replicas === 0 && servers.some(hasOnlyReservation)) return;
         if (servers.every(isStillHeld) && !this.#hadRival(claim, original.holderId)) {
             this.#reportViolation(`lock ${original.key} could not be resumed, although its owner still had it`);
         }
