@@ -6,6 +6,7 @@ import { getEventListeners } from 'node:events';
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
 import type { Lease, RedisLock } from '../../src';
+import { FINAL_REPLY_TIMEOUT_MS } from '../../src/lease/Acquisition';
 import { ToolkitLeaseRegistry } from '../../src/lock/ToolkitLeaseRegistry';
 import { createClientId } from '../../src/store/holderId';
 import { POLL_INTERVAL_MS, RESERVATION_TTL_MS } from '../../src/store/LockStore';
@@ -52,6 +53,8 @@ class ManualTimers {
     constructor() {
         stubTime({
             startTimer: (delay, action) => {
+                // A call that gives up on its last poll rolls back twice.
+                if (delay === FINAL_REPLY_TIMEOUT_MS) return realTime.startTimer(LONG_MS, action);
                 if (delay < POLL_INTERVAL_MS) return realTime.startTimer(delay, action);
                 this.#timers.push({ delay, action });
                 return realTime.startTimer(LONG_MS, action);
