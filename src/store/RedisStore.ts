@@ -13,7 +13,6 @@ import { POLL_INTERVAL_MS } from './LockStore';
 import type { AcquireReply, Contended, LockStore, Release, StoredLock, StoreListener } from './LockStore';
 import { probeOptions, probeScripts } from './probes';
 import { ReleaseQueue } from './ReleaseQueue';
-import type { Obstacle } from './ReleaseQueue';
 import { ACQUIRE, CHANNEL_PREFIX, INSPECT, RELEASE, RENEW, RENEW_ACQUIRED, SHARED_VALUE, TRANSFER } from './scripts';
 import type { ContendedReply, GraceReply, InspectReply } from './scripts';
 
@@ -28,6 +27,11 @@ const KEEP_EXPIRY_MS = 1;
 const HANDOFF_MESSAGE = /^(\d+) (\S+) (.*)$/s;
 
 const SCAN_BATCH_SIZE = 1000;
+
+/** A reply that an undelivered release may have caused. Without a holder id, that can be any release of the key. */
+interface Refusal {
+    readonly holderId?: string | undefined;
+}
 
 /** Keeps locks in one Redis deployment: a standalone server, a Sentinel-managed primary, a Cluster or a proxy. */
 export class RedisStore implements LockStore {
@@ -95,12 +99,12 @@ export class RedisStore implements LockStore {
 
     acquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply> {
         const send = (): Promise<AcquireReply> => this.#sendAcquire(key, holderId, ttl, ticket);
-        return this.#releases.request(key, holderId, send, (reply) => (reply.status === 'granted' ? undefined : reply));
+        return this.#sendInOrder(key, holderId, send, (reply) => (reply.status === 'granted' ? undefined : reply));
     }
 
     async transfer(key: string, previousHolderId: string, holderId: string, ttl: number): Promise<number | undefined> {
         const send = (): Promise<number> => this.#sendTransfer(key, previousHolderId, holderId, ttl);
-        return (await this.#releases.request(key, holderId, send, obstacleOf)) || undefined;
+        return (await this.#sendInOrder(key, holderId, send, refusalOf)) || undefined;
     }
 
     async renew(key: string, holderId: string, ttl: number, hasWaited = false): Promise<boolean> {
@@ -110,7 +114,7 @@ export class RedisStore implements LockStore {
         // holder may so far have only a reservation.
         const keys = permitsOf(holderId) === 1 && this.#settings.topology !== 'redlock' ? [allKeys[0]] : allKeys;
         const send = (): Promise<unknown> => this.#connection.runReplicated(RENEW, keys, args, isSuccess);
-        const renewal = this.#releases.request(key, holderId, send, obstacleOf);
+        const renewal = this.#sendInOrder(key, holderId, send, refusalOf);
         if (hasWaited && keys !== allKeys) {
             // It only serves `inspect`, so a failure does not matter.
             this.#connection.run(RENEW_ACQUIRED, allKeys.slice(-1), [holderId, ttl]).catch(() => undefined);
@@ -124,7 +128,7 @@ export class RedisStore implements LockStore {
 
     async inspect(key: string): Promise<StoredLock> {
         const send = (): Promise<unknown> => this.#connection.run(INSPECT, this.#keysFor(key), []);
-        const reply = await this.#releases.request(key, undefined, send, () => ({}));
+        const reply = await this.#sendInOrder(key, undefined, send, () => ({}));
         const [pttl, waiters, holderIds, firstWaiterIds, times] = reply as InspectReply;
         const expiresIn = pttl === -1 ? Infinity : Math.max(pttl, 0);
         const acquiredAt = new Map<string, number>();
@@ -140,6 +144,31 @@ export class RedisStore implements LockStore {
             .map((primary) => scanLockKeys(primary, escapeGlob(prefix) + pattern));
         const lockKeys = new Set((await Promise.all(scans)).flat());
         return [...lockKeys].map((lockKey) => lockKey.slice(prefix.length));
+    }
+
+    /**
+     * Sends a request at once. If it is refused while an earlier release of its key by this client is still undelivered,
+     * as after an outage, delivers that release and sends the request again.
+     *
+     * @param holderId the holder whose lock the request can create or extend, if any
+     * @param refusalOf returns undefined for a reply that no missing release could change, such as a grant
+     */
+    async #sendInOrder<Reply>(
+        key: string,
+        holderId: string | undefined,
+        send: () => Promise<Reply>,
+        refusalOf: (reply: Reply) => Refusal | undefined,
+    ): Promise<Reply> {
+        const request = this.#releases.beginRequest(key, holderId);
+        try {
+            const reply = await send();
+            const refusal = refusalOf(reply);
+            if (refusal === undefined || !this.#releases.mayHaveOvertaken(request, refusal.holderId)) return reply;
+            await this.#releases.deliverBefore(request);
+            return await send();
+        } finally {
+            this.#releases.endRequest(request);
+        }
     }
 
     async #sendAcquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply> {
@@ -225,7 +254,7 @@ function isSuccess(reply: unknown): boolean {
 }
 
 /** TRANSFER and RENEW do not say what made them fail. */
-function obstacleOf(reply: unknown): Obstacle | undefined {
+function refusalOf(reply: unknown): Refusal | undefined {
     return reply === 0 ? {} : undefined;
 }
 

@@ -10,18 +10,17 @@ import type { Release } from './LockStore';
 /** Enough for the releases within a typical replication lag. */
 const RECENT_RELEASE_COUNT = 1000;
 
-/** What stood in the way of a request. Without a holder id, it can have been any holder of the key. */
-export interface Obstacle {
-    readonly holderId?: string | undefined;
-}
-
 /** An acquire, transfer, renewal or inspection that has not settled. */
-interface PendingRequest {
+export interface PendingRequest {
     readonly key: string;
     readonly holderId: string | undefined;
     /** That of the next release. */
     readonly sequence: number;
-    result: Promise<unknown> | undefined;
+    /** Noted at the start, because a release that is retried can finish before this request's reply is read. */
+    readonly earlierReleases: readonly PendingRelease[];
+    node: ListNode<PendingRequest> | undefined;
+    /** Present if a release has overtaken the request, and waits for its end. */
+    onEnd: (() => void)[] | undefined;
 }
 
 /** A release that has not been delivered. It is either being sent, or waits for its retry. */
@@ -39,8 +38,8 @@ interface PendingRelease {
  * Every operation is sent at once, and normally they take effect in that order. But one that fails or is resent can be
  * overtaken, which matters in two cases:
  *
- * - **A request has overtaken a release,** and was refused because of it. So the release is delivered, and the request
- *   is sent again.
+ * - **A request has overtaken a release,** and was refused because of it. So the store has the release delivered, and
+ *   sends the request again.
  * - **A release has overtaken a request of its own holder,** which could recreate or extend the lock. So the release is
  *   sent again once that request has settled.
  *
@@ -88,19 +87,39 @@ export class ReleaseQueue {
     }
 
     /**
-     * Sends any other request for a key, so that it takes effect in order with the releases.
+     * Notes the position of any other request for a key among the releases, until {@link ReleaseQueue.endRequest}.
      *
      * @param holderId the holder whose lock the request can create or extend, if any
-     * @param obstacleOf returns undefined for a reply that no missing release could change, such as a grant
      */
-    request<Reply>(
-        key: string,
-        holderId: string | undefined,
-        send: () => Promise<Reply>,
-        obstacleOf: (reply: Reply) => Obstacle | undefined,
-    ): Promise<Reply> {
-        const request: PendingRequest = { key, holderId, sequence: this.#sequence, result: undefined };
-        return (request.result = this.#runRequest(request, send, obstacleOf));
+    beginRequest(key: string, holderId: string | undefined): PendingRequest {
+        const sequence = this.#sequence;
+        const earlierReleases = this.#releasesBefore(key, sequence);
+        const request: PendingRequest = { key, holderId, sequence, earlierReleases, node: undefined, onEnd: undefined };
+        request.node = this.#requests.listFor(key, sequenceOf(holderId ?? '')).add(request);
+        return request;
+    }
+
+    endRequest({ node, onEnd }: PendingRequest): void {
+        node?.remove();
+        onEnd?.forEach((callback) => callback());
+    }
+
+    /**
+     * Whether a request may have been refused only because it has overtaken a release.
+     *
+     * @param blocker the holder that the refusal names, if any
+     */
+    mayHaveOvertaken({ earlierReleases }: PendingRequest, blocker: string | undefined): boolean {
+        // A full batch does not list all releases.
+        if (blocker === undefined || earlierReleases.length === RETRY_BATCH_SIZE) return earlierReleases.length > 0;
+        return earlierReleases.some(({ release }) => release.holderId === blocker);
+    }
+
+    /** Delivers the releases that a request may have overtaken, without waiting for their retry. Rejects if one fails. */
+    async deliverBefore({ key, sequence }: PendingRequest): Promise<void> {
+        for (let batch; (batch = this.#releasesBefore(key, sequence)).length > 0;) {
+            await Promise.all(batch.map((pending) => (pending.sending ??= this.#attempt(pending))));
+        }
     }
 
     /** Sends the recent releases again, because after a failover the new primary may have a grant but not its release. */
@@ -117,30 +136,6 @@ export class ReleaseQueue {
         this.#isClosed = true;
     }
 
-    async #runRequest<Reply>(
-        request: PendingRequest,
-        send: () => Promise<Reply>,
-        obstacleOf: (reply: Reply) => Obstacle | undefined,
-    ): Promise<Reply> {
-        const { key, holderId = '', sequence } = request;
-        const releases = this.#releases.listFor(key);
-        const isEarlier = (pending: PendingRelease): boolean =>
-            pending.sequence < sequence && pending.release.key === key;
-        const node = this.#requests.listFor(key, sequenceOf(holderId)).add(request);
-        try {
-            // Noted now, because a release that is retried can overtake this request and finish before its reply is read.
-            let earlier = releases.toArray(isEarlier, RETRY_BATCH_SIZE);
-            const reply = await send();
-            if (earlier.length === 0 || !mayInclude(earlier, obstacleOf(reply))) return reply;
-            while ((earlier = releases.toArray(isEarlier, RETRY_BATCH_SIZE)).length > 0) {
-                await Promise.all(earlier.map((pending) => (pending.sending ??= this.#attempt(pending))));
-            }
-            return await send();
-        } finally {
-            node.remove();
-        }
-    }
-
     async #attempt(pending: PendingRelease): Promise<boolean> {
         const { release } = pending;
         pending.retry?.remove();
@@ -153,11 +148,11 @@ export class ReleaseQueue {
             else this.#finish(pending);
             throw error;
         }
+        // In the same tick as the reply. A request whose reply came just before may still count, which does no harm.
         const overtaken = this.#requestsBefore(pending);
         if (overtaken.length > 0) {
-            pending.sending = Promise.allSettled(overtaken.flatMap(({ result }) => result ?? [])).then(() =>
-                this.#attempt(pending),
-            );
+            const ends = overtaken.map((request) => new Promise<void>((end) => (request.onEnd ??= []).push(end)));
+            pending.sending = Promise.all(ends).then(() => this.#attempt(pending));
             pending.sending.catch(() => undefined);
         } else {
             if (!this.#repeating.has(release)) this.#recent[this.#deliveredCount++ % RECENT_RELEASE_COUNT] = release;
@@ -189,6 +184,13 @@ export class ReleaseQueue {
         return !this.#isAbandoned(pending.release) && this.#mayHaveEffect(pending);
     }
 
+    /** The first batch of the undelivered releases of a key that began before a sequence number. */
+    #releasesBefore(key: string, sequence: number): PendingRelease[] {
+        return this.#releases
+            .listFor(key)
+            .toArray((pending) => pending.sequence < sequence && pending.release.key === key, RETRY_BATCH_SIZE);
+    }
+
     /** The unsettled requests of the same holder and key that began before the release. */
     #requestsBefore({ release: { key, holderId }, sequence }: PendingRelease): PendingRequest[] {
         return this.#requests
@@ -211,11 +213,4 @@ export class ReleaseQueue {
         this.#repeating.delete(release);
         node?.remove();
     }
-}
-
-/** Whether a batch of releases, or those that did not fit into it, may remove an obstacle. */
-function mayInclude(batch: readonly PendingRelease[], obstacle: Obstacle | undefined): boolean {
-    if (obstacle === undefined) return false;
-    if (obstacle.holderId === undefined || batch.length === RETRY_BATCH_SIZE) return true;
-    return batch.some(({ release }) => release.holderId === obstacle.holderId);
 }

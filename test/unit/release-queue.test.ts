@@ -1,12 +1,18 @@
 /* The interleavings that a real server produces too rarely. integration/undelivered-releases has the outages. */
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
+import { ConfigParams } from 'pip-services4-components-node';
+import { readSettings } from '../../src/config/settings';
+import type { ConnectionListener } from '../../src/connect/OutageTracker';
+import type { RedisConnection } from '../../src/connect/RedisConnection';
+import type { Script } from '../../src/connect/Script';
 import { badOption, serverError } from '../../src/errors';
 import { LinkedList } from '../../src/LinkedList';
 import { RETRY_BATCH_SIZE } from '../../src/retry';
 import { forcedRelease } from '../../src/store/LockStore';
 import type { Release } from '../../src/store/LockStore';
-import { ReleaseQueue } from '../../src/store/ReleaseQueue';
+import { RedisStore } from '../../src/store/RedisStore';
+import { ACQUIRE } from '../../src/store/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { outageError } from '../support/outageError';
@@ -20,36 +26,41 @@ interface Message {
     fail(error: Error): void;
 }
 
-suite('ReleaseQueue', () => {
-    let queue: ReleaseQueue;
+suite('The release queue of a RedisStore', () => {
+    let store: RedisStore;
+    let connectionListener: ConnectionListener;
+    let blocker: string;
     let sent: Message[];
     let mayHaveRun: boolean;
 
-    const send = (name: string): Promise<boolean> =>
-        new Promise((reply, fail) => void sent.push({ name, reply, fail }));
+    const send = (name: string, refusal: unknown = 0): Promise<unknown> =>
+        new Promise((resolve, fail) => void sent.push({ name, reply: (isYes) => resolve(isYes ? 1 : refusal), fail }));
     const names = (): string[] => sent.map(({ name }) => name);
 
-    setup(() => {
+    setup(async () => {
         [sent, mayHaveRun] = [[], true];
-        queue = new ReleaseQueue(
-            ({ holderId }) => send(`release ${holderId}`),
-            () => mayHaveRun,
-        );
-        afterTest(() => queue.close());
+        const connection = {
+            open: async (_probe: unknown, listener: ConnectionListener) => void (connectionListener = listener),
+            close: () => undefined,
+            mayHaveRunSince: () => mayHaveRun,
+            run: (_script: unknown, _keys: unknown, [holderId]: string[]) => send(`release ${holderId}`),
+            runReplicated: (script: Script, _keys: unknown, [holderId]: string[]) =>
+                send(`request ${holderId}`, script === ACQUIRE ? ['contended', 0, 0, 0, blocker] : 0),
+        };
+        store = new RedisStore(connection as unknown as RedisConnection, readSettings(new ConfigParams()));
+        await store.open({ onConnectionLost() {}, onConnectionRestored() {}, onNotification() {} });
+        afterTest(() => store.close());
     });
 
     function release(holderId: string, terms: Partial<Release> = {}): Promise<boolean> {
-        return queue.add({ key: 'key', holderId, requestedAt: 0, retainUntil: 0, expiresAt: Infinity, ...terms });
+        return store.release({ key: 'key', holderId, requestedAt: 0, retainUntil: 0, expiresAt: Infinity, ...terms });
     }
 
-    /** @param obstacle the holder that a refusal names */
-    function request(holderId: string, obstacle?: string): Promise<boolean> {
-        return queue.request(
-            'key',
-            holderId,
-            () => send(`request ${holderId}`),
-            (isGranted) => (isGranted ? undefined : { holderId: obstacle }),
-        );
+    /** @param namedBlocker the holder that a refusal names, as that of an acquire does. Without it, sends a renewal. */
+    async function request(holderId: string, namedBlocker?: string): Promise<boolean> {
+        if (namedBlocker === undefined) return store.renew('key', holderId, 1000);
+        blocker = namedBlocker;
+        return (await store.acquire('key', holderId, 1000)).status === 'granted';
     }
 
     /** Waits for the message with this index, answers it, and lets the queue react. */
@@ -71,7 +82,7 @@ suite('ReleaseQueue', () => {
         for (const [index, reply] of [true, true, false].entries()) sent[index]?.reply(reply);
         assert.deepEqual(await results, [true, true, false]);
         assert.deepEqual(names(), ['request a', 'release a', 'request b']);
-        assert.isTrue(queue.isEmpty);
+        assert.isFalse(store.hasPendingReleases);
     });
 
     test('repeats a refused request after the release that it overtook, which is not sent twice', async () => {
@@ -118,18 +129,26 @@ suite('ReleaseQueue', () => {
         await answer(0, true);
         await answer(2, false);
         assert.deepEqual(names(), ['request a', 'release a', 'release a']);
-        assert.isTrue(queue.isEmpty);
+        assert.isFalse(store.hasPendingReleases);
+    });
+
+    test('repeats a release that overtook a request of its holder, also if both replies arrive together', async () => {
+        void request('a');
+        void release('a');
+        for (const index of [1, 0]) sent[index]?.reply(true);
+        await answer(2, true);
+        assert.deepEqual(names(), ['request a', 'release a', 'release a']);
     });
 
     test('repeats only delivered releases after a reconnect, and each only once at a time', async () => {
         void release('delivered');
         void release('in flight');
         await answer(0, true);
-        queue.repeatRecent('server');
-        queue.repeatRecent('server');
+        connectionListener.onConnectionRestored('server', 0);
+        connectionListener.onConnectionRestored('server', 0);
         await answer(2, false);
         await answer(1, true);
-        await waitFor(() => queue.isEmpty);
+        await waitFor(() => !store.hasPendingReleases);
         assert.deepEqual(names(), ['release delivered', 'release in flight', 'release delivered']);
     });
 
@@ -156,20 +175,20 @@ suite('ReleaseQueue', () => {
 
     test('does not keep a forced release that has failed', async () => {
         await failToRelease('a', forcedRelease('key', 'a'));
-        assert.isTrue(queue.isEmpty);
+        assert.isFalse(store.hasPendingReleases);
     });
 
     test('drops a release once its key has expired', async () => {
         const expiresAt = realTime.monotonicNow() + 60_000;
         await failToRelease('a', { expiresAt });
         stubTime({ monotonicNow: () => expiresAt });
-        await waitFor(() => queue.isEmpty);
+        await waitFor(() => !store.hasPendingReleases);
         assert.lengthOf(sent, 1);
     });
 
     test('drops a release that is rejected permanently', async () => {
         await failToRelease('a', {}, badOption('credential', 'is wrong.'));
-        assert.isTrue(queue.isEmpty);
+        assert.isFalse(store.hasPendingReleases);
     });
 
     test('sends no release if no request of the holder can have run', async () => {
@@ -184,7 +203,7 @@ suite('ReleaseQueue', () => {
         for (const message of sent) message.fail(outageError());
         await Promise.all(failures);
         assert.lengthOf(sent, 2);
-        assert.isTrue(queue.isEmpty);
+        assert.isFalse(store.hasPendingReleases);
     });
 
     test('does not retry a release if the request ahead of it failed later, and cannot have run either', async () => {
@@ -193,7 +212,7 @@ suite('ReleaseQueue', () => {
         await failToRelease('a');
         await answer(0, outageError());
         await failure;
-        await waitFor(() => queue.isEmpty);
+        await waitFor(() => !store.hasPendingReleases);
         assert.lengthOf(sent, 2);
     });
 
