@@ -64,6 +64,7 @@ export class Telemetry {
     #tracers: readonly Tracer[] = [];
     /** This lock client's share of each gauge. */
     readonly #gauges: Record<Gauge, number> = { 'acquire.waiting': 0, 'lease.held': 0 };
+    readonly #issuedWarnings = new Set<string>();
 
     setReferences(references: IReferences): void {
         const find = <T>(type: string): T[] => references.getOptional<T>(new Descriptor('*', type, '*', '*', '1.0'));
@@ -83,15 +84,17 @@ export class Telemetry {
         callEach(this.#loggers, (logger) => logger[level](asContext(context), message, ...args));
     }
 
-    /** Logs a warning that must not go unnoticed: without a logger, it becomes a process warning. */
-    reportWarning(context: LockContext, message: string, ...args: unknown[]): void {
-        if (this.#loggers.length === 0) process.emitWarning(format(message, ...args), 'RedisLockWarning');
+    /** Logs a warning about the application's code, the first time only. Without a logger, it becomes a process warning. */
+    warnOnce(context: LockContext, message: string, ...args: unknown[]): void {
+        if (this.#issuedWarnings.has(message)) return;
+        this.#issuedWarnings.add(message);
+        if (this.#loggers.length === 0) emitProcessWarning(message, ...args);
         this.log('warn', context, message, ...args);
     }
 
     /** Logs an error that no caller will receive. Without a logger, it becomes a process warning. */
     reportError(context: LockContext, error: Error, message: string, ...args: unknown[]): void {
-        if (this.#loggers.length === 0) this.reportWarning(context, `${message}: %s`, ...args, error.message);
+        if (this.#loggers.length === 0) emitProcessWarning(`${message}: %s`, ...args, error.message);
         callEach(this.#loggers, (logger) => logger.error(asContext(context), error, message, ...args));
     }
 
@@ -165,6 +168,10 @@ export class Telemetry {
         this.count('lease.lost');
         this.log('warn', context, 'Lock %s %s', formatKeys(keys), cause);
     }
+}
+
+function emitProcessWarning(message: string, ...args: unknown[]): void {
+    process.emitWarning(format(message, ...args), 'RedisLockWarning');
 }
 
 function publishGauge(recipients: readonly Counters[], gauge: Gauge, delta: number): void {

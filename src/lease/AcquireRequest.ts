@@ -68,8 +68,12 @@ const DEFAULT_TIMEOUT_MARGIN_MS = 10_000;
 const RESUME_OPTION_NAMES = ['ttl', 'signal', 'autoRenew', 'minHoldTime', 'maxHoldTime'];
 const OPTION_NAMES = [...RESUME_OPTION_NAMES, 'timeout', 'owner', 'mode', 'permits'];
 
-/** @throws BadRequestException `BAD_ARGUMENT`, naming the argument or option */
-export function createRequest(call: RawAcquireCall, settings: Settings): AcquireRequest {
+/**
+ * Checks the arguments of a call, and applies the defaults.
+ *
+ * @throws BadRequestException `BAD_ARGUMENT`, naming the argument or option
+ */
+export function validateCall(call: RawAcquireCall, settings: Settings): AcquireRequest {
     const { method, context, options } = call;
     validateContext(context);
     const kind = LEASE_KINDS[method];

@@ -98,3 +98,6 @@ export interface Lease extends IContext, AsyncDisposable {
     /** Releases the lease at the end of an `await using` block. */
     [Symbol.asyncDispose](): Promise<void>;
 }
+
+/** The critical section of `withLock`. The lock is held until it returns or its promise settles. */
+export type LockCallback<T> = (lease: Lease) => Promise<T> | T;
