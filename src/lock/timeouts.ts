@@ -2,7 +2,7 @@ import { traceIdOf } from '../context';
 import { formatKeys } from '../errors';
 import type { TimeoutHolder } from '../errors';
 import type { AcquireRequest } from '../lease/AcquireRequest';
-import type { ContendedKey } from '../lease/Acquisition';
+import type { ContendedKey } from '../lease/Grant';
 import { parseHolderId } from '../store/holderId';
 import type { Telemetry } from '../Telemetry';
 import { wallClockNow } from '../time';

@@ -106,16 +106,13 @@ export function forcedRelease(key: string, holderId: string): Release {
 
 export interface StoreListener extends ConnectionListener {
     /** @param holderId the waiter that should retry. Undefined means all, because notifications may have been lost. */
-    onNotification(holderId?: string, handoff?: Handoff): void;
+    onNotification(holderId?: string): void;
 }
 
-/**
- * A second, deferred reply to one poll: a release has since granted the lock to that waiter, for the TTL that the poll
- * requested. For a waiter whose latest reply does not have this nonce, it is an ordinary notification.
- */
+/** A second, deferred reply to a waiter's latest poll. */
 export interface Handoff {
-    readonly nonce: string;
-    readonly fencingToken: number;
+    /** Set, just before a notification, if a release has granted the lock for the TTL that the poll requested. */
+    readonly fencingToken: number | undefined;
 }
 
 export type AcquireReply = Granted | Contended;
@@ -133,8 +130,8 @@ export interface Contended {
     readonly retryIn: number;
     /** The value of the lock key, which may be application data. Undefined if the lock is shared. */
     readonly holderId: string | undefined;
-    /** Present if a {@link Handoff} may follow. */
-    readonly nonce?: string | undefined;
+    /** Present if a release may still grant the lock in reply to this request. */
+    readonly handoff?: Handoff | undefined;
     /** The waiter has Redlock votes that it must give back, and so needs a new holder id. */
     readonly mustRollBack?: true;
 }

@@ -10,7 +10,7 @@ import { escapeGlob } from './glob';
 import { GracePeriod } from './GracePeriod';
 import { MAX_HOLDER_ID_BYTES, parseHolderId, permitsOf } from './holderId';
 import { POLL_INTERVAL_MS } from './LockStore';
-import type { AcquireReply, Contended, LockStore, Release, StoredLock, StoreListener } from './LockStore';
+import type { AcquireReply, Contended, Handoff, LockStore, Release, StoredLock, StoreListener } from './LockStore';
 import { probeOptions, probeScripts } from './probes';
 import { ReleaseQueue } from './ReleaseQueue';
 import { ACQUIRE, CHANNEL_PREFIX, INSPECT, RELEASE, RENEW, RENEW_ACQUIRED, SHARED_VALUE, TRANSFER } from './scripts';
@@ -33,12 +33,20 @@ interface Refusal {
     readonly holderId?: string | undefined;
 }
 
+/** A poll that a release may answer with a handoff, by quoting its nonce. */
+interface Standby extends Handoff {
+    readonly nonce: string;
+    fencingToken: number | undefined;
+}
+
 /** Keeps locks in one Redis deployment: a standalone server, a Sentinel-managed primary, a Cluster or a proxy. */
 export class RedisStore implements LockStore {
     readonly #connection: RedisConnection;
     readonly #settings: Settings;
     readonly #gracePeriod: GracePeriod;
     readonly #releases: ReleaseQueue;
+    /** The latest poll of each waiter, by holder id, until it is granted the lock or leaves the queue. */
+    readonly #standbys = new Map<string, Standby>();
     #listener: StoreListener | undefined;
 
     constructor(connection: RedisConnection, settings: Settings) {
@@ -86,11 +94,7 @@ export class RedisStore implements LockStore {
     }
 
     subscribe(clientId: string): Promise<void> {
-        return this.#connection.subscribe(CHANNEL_PREFIX + clientId, (message) => {
-            const [, token, nonce, holderId = message] = HANDOFF_MESSAGE.exec(message ?? '') ?? [];
-            const isHandoff = nonce !== undefined && this.#acceptsHandoff();
-            this.#listener?.onNotification(holderId, isHandoff ? { nonce, fencingToken: Number(token) } : undefined);
-        });
+        return this.#connection.subscribe(CHANNEL_PREFIX + clientId, (message) => this.#onMessage(message));
     }
 
     checkSubscription(): void {
@@ -104,7 +108,7 @@ export class RedisStore implements LockStore {
 
     async transfer(key: string, previousHolderId: string, holderId: string, ttl: number): Promise<number | undefined> {
         const send = (): Promise<number> => this.#sendTransfer(key, previousHolderId, holderId, ttl);
-        return (await this.#sendInOrder(key, holderId, send, refusalOf)) || undefined;
+        return (await this.#sendInOrder(key, holderId, send, refusalIfZero)) || undefined;
     }
 
     async renew(key: string, holderId: string, ttl: number, hasWaited = false): Promise<boolean> {
@@ -114,7 +118,7 @@ export class RedisStore implements LockStore {
         // holder may so far have only a reservation.
         const keys = permitsOf(holderId) === 1 && this.#settings.topology !== 'redlock' ? [allKeys[0]] : allKeys;
         const send = (): Promise<unknown> => this.#connection.runReplicated(RENEW, keys, args, isSuccess);
-        const renewal = this.#sendInOrder(key, holderId, send, refusalOf);
+        const renewal = this.#sendInOrder(key, holderId, send, refusalIfZero);
         if (hasWaited && keys !== allKeys) {
             // It only serves `inspect`, so a failure does not matter.
             this.#connection.run(RENEW_ACQUIRED, allKeys.slice(-1), [holderId, ttl]).catch(() => undefined);
@@ -123,6 +127,7 @@ export class RedisStore implements LockStore {
     }
 
     release(release: Release): Promise<boolean> {
+        if (this.#standbys.size > 0) this.#standbys.delete(release.holderId);
         return this.#releases.add(release);
     }
 
@@ -172,19 +177,19 @@ export class RedisStore implements LockStore {
     }
 
     async #sendAcquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply> {
-        // Any client can publish to the channel, so the nonce must be unguessable.
-        const nonce = ticket !== undefined && this.#acceptsHandoff() ? randomUUID() : undefined;
+        const standby = ticket === undefined ? undefined : this.#standBy(holderId);
         const grace = this.#gracePeriod.grantArguments();
         // The uncontended path sends no more than it needs.
         const keys = ticket === undefined ? this.#keysFor(key).slice(0, 3) : this.#keysFor(key);
         const isPlain = grace.length === 0 && ticket === undefined;
-        const args = isPlain ? [holderId, ttl] : [holderId, ttl, ticket ?? '', nonce ?? '', ...grace];
+        const args = isPlain ? [holderId, ttl] : [holderId, ttl, ticket ?? '', standby?.nonce ?? '', ...grace];
         const reply = (await this.#connection.runReplicated(ACQUIRE, keys, args, isSuccess)) as
             number | ContendedReply | GraceReply;
         if (typeof reply !== 'number') {
             if (reply[0] === 'grace') throw this.#gracePeriodError(key, reply);
-            return this.#toContended(reply, this.#acceptsHandoff() ? nonce : undefined);
+            return this.#toContended(reply, this.#acceptsHandoff() ? standby : undefined);
         }
+        if (standby !== undefined) this.#standbys.delete(holderId);
         // If the connection dropped while the request was in flight, a restarted server may have granted it.
         if (grace.length === 0 && this.#gracePeriod.mayHaveRestarted)
             return this.#sendAcquire(key, holderId, ttl, ticket);
@@ -219,7 +224,7 @@ export class RedisStore implements LockStore {
         return scriptKeysFor(lockKey);
     }
 
-    #toContended([, ticket, position, pttl, value]: ContendedReply, nonce: string | undefined): Contended {
+    #toContended([, ticket, position, pttl, value]: ContendedReply, handoff: Handoff | undefined): Contended {
         const holderId = exclusiveHolderOf(value);
         // A foreign holder does not notify the first waiter when it releases.
         const isBehindForeignHolder = position === 0 && holderId !== undefined && parseHolderId(holderId) === undefined;
@@ -230,7 +235,29 @@ export class RedisStore implements LockStore {
         const retryIn = Math.min(pollInterval, untilExpiry) + position * POLL_DELAY_PER_POSITION_MS;
         // With a fixed limit, all waiters far back in a long queue would poll at the same moment.
         const limit = Math.round((MAX_POLL_INTERVAL_MS * (1 + Math.random())) / 2);
-        return { status: 'contended', ticket, holderId, nonce, retryIn: Math.min(retryIn, limit) };
+        return { status: 'contended', ticket, holderId, handoff, retryIn: Math.min(retryIn, limit) };
+    }
+
+    /** Precedes each poll, because the handoff can arrive before its reply. No earlier poll can be answered any more. */
+    #standBy(holderId: string): Standby | undefined {
+        this.#standbys.delete(holderId);
+        if (!this.#acceptsHandoff()) return undefined;
+        // Any client can publish to the channel, so the nonce must be unguessable.
+        const standby: Standby = { nonce: randomUUID(), fencingToken: undefined };
+        this.#standbys.set(holderId, standby);
+        return standby;
+    }
+
+    /** Every message notifies its waiter. One that quotes the nonce of that waiter's latest poll is also a handoff. */
+    #onMessage(message: string | undefined): void {
+        const [, fencingToken, nonce, holderId = message] = HANDOFF_MESSAGE.exec(message ?? '') ?? [];
+        const standby = this.#standbys.get(holderId ?? '');
+        if (standby !== undefined && standby.nonce === nonce) {
+            // Only the first counts, because it reveals the nonce to whoever can read the channel.
+            this.#standbys.delete(holderId ?? '');
+            if (this.#acceptsHandoff()) standby.fencingToken = Number(fencingToken);
+        }
+        this.#listener?.onNotification(holderId);
     }
 
     /**
@@ -254,7 +281,7 @@ function isSuccess(reply: unknown): boolean {
 }
 
 /** TRANSFER and RENEW do not say what made them fail. */
-function refusalOf(reply: unknown): Refusal | undefined {
+function refusalIfZero(reply: unknown): Refusal | undefined {
     return reply === 0 ? {} : undefined;
 }
 

@@ -8,7 +8,7 @@ const SOURCE_DIRECTORY = join(__dirname, '..', '..', 'src') + sep;
 /** Edits that keep the lock correct, but make it take paths that a workload of this size would rarely reach. */
 const SHORTCUTS: Mutant['edits'] = [
     // A multi-key call holds one key while it waits for another only after three conflicts.
-    ['round++ < EMPTY_HANDED_ROUNDS', 'round++ < EMPTY_HANDED_ROUNDS && Math.random() < 0.5'],
+    ['round >= EMPTY_HANDED_ROUNDS', 'round >= EMPTY_HANDED_ROUNDS || Math.random() >= 0.5'],
 ];
 
 /**
