@@ -4,6 +4,9 @@ import { ACQUIRE, CHANNEL_PREFIX, INSPECT, RELEASE, RENEW, TRANSFER } from '../.
 import { RedisServer } from '../support/RedisServer';
 import { Random } from '../support/Random';
 import { FakeRedis } from './FakeRedis';
+import { FakeServer } from './FakeServer';
+import { FakeSocket } from './FakeSocket';
+import { VirtualTime } from './VirtualTime';
 
 const ALIVE = 'alive:1:0123456789abcdef';
 const DEAD = 'dead:1:0123456789abcdef';
@@ -82,5 +85,21 @@ suite('FakeRedis', () => {
                 fake.call('flushall');
             }
         }
+    });
+});
+
+suite('FakeSocket', () => {
+    test('delivers the replies that arrive before a read as one chunk', async () => {
+        const time = new VirtualTime();
+        const network = { time, latency: () => 1, readDelayMs: 0.5, scriptNames: new Map(), observer: undefined };
+        const socket = new FakeSocket(network, new FakeServer(time, 'server', 0));
+        const chunks: string[] = [];
+        socket.on('data', (chunk: Buffer) => chunks.push(chunk.toString()));
+        time.after(2, () => socket.write('*1\r\n$4\r\nping\r\n'));
+        time.after(2.4, () => socket.write('*1\r\n$6\r\ndbsize\r\n'));
+        // This reply is still in flight when the first two are read.
+        time.after(2.8, () => socket.write('*2\r\n$3\r\nget\r\n$1\r\na\r\n'));
+        await time.runUntil(() => false);
+        assert.deepEqual(chunks, ['$2\r\nOK\r\n:0\r\n', '$-1\r\n']);
     });
 });

@@ -8,6 +8,8 @@ export interface Network {
     readonly time: VirtualTime;
     /** Returns the one-way latency of a message that follows this many others in flight, in milliseconds. */
     latency(messagesAhead: number): number;
+    /** How long a reply waits in the client's socket before it is read, together with all that have arrived by then. */
+    readonly readDelayMs: number;
     /** The name of each script of the lock, by SHA and by source. */
     readonly scriptNames: ReadonlyMap<string, string>;
     readonly observer: ServerObserver | undefined;
@@ -37,6 +39,8 @@ export class FakeSocket extends EventEmitter {
     readonly #replies: Direction = { inFlight: 0, lastArrivalAt: 0 };
     /** The commands that the server has received but not yet executed. */
     readonly #backlog: string[][] = [];
+    /** The replies and messages that the server has sent but the client has not yet read. */
+    readonly #unread: { data: string; arrivalAt: number }[] = [];
     #isBlockedByWait = false;
     /** The server's replication offset after the last write on this connection. */
     #writeOffset = 0;
@@ -178,14 +182,20 @@ export class FakeSocket extends EventEmitter {
     };
 
     #send(data: string): void {
-        this.#transmit(this.#replies, this.machine, () => {
-            if (this.destroyed || this.isBlackholed) return;
-            this.bytesRead += data.length;
-            this.emit('data', Buffer.from(data));
-        });
+        this.#transmit(this.#replies, this.machine, () => this.#read(), this.#network.readDelayMs);
+        this.#unread.push({ data, arrivalAt: this.#replies.lastArrivalAt });
     }
 
-    #transmit(direction: Direction, receiver: Machine | null, receive: () => void): void {
+    /** Emits all that has arrived as one chunk, whose replies ioredis settles before any of their continuations runs. */
+    #read(): void {
+        const count = this.#unread.filter(({ arrivalAt }) => arrivalAt <= this.#time.now).length;
+        const chunk = this.#unread.splice(0, count).reduce((text, { data }) => text + data, '');
+        if (chunk === '' || this.destroyed || this.isBlackholed) return;
+        this.bytesRead += chunk.length;
+        this.emit('data', Buffer.from(chunk));
+    }
+
+    #transmit(direction: Direction, receiver: Machine | null, receive: () => void, readDelayMs = 0): void {
         const arrivalAt = this.#time.now + this.#network.latency(direction.inFlight);
         direction.lastArrivalAt = Math.max(direction.lastArrivalAt, arrivalAt);
         direction.inFlight += 1;
@@ -193,7 +203,7 @@ export class FakeSocket extends EventEmitter {
             direction.inFlight -= 1;
             receive();
         };
-        this.#time.at(direction.lastArrivalAt, arrive, receiver);
+        this.#time.at(direction.lastArrivalAt + readDelayMs, arrive, receiver);
     }
 }
 

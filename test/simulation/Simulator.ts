@@ -61,6 +61,8 @@ export class Simulator {
     commandTimeoutMs = 0;
     /** `options.replicas` of all clients. */
     replicas = 0;
+    /** How long a reply waits to be read. The longer, the more replies share a chunk, and so settle in one tick. */
+    readDelayMs = 0;
     restartCount = 0;
     readonly scriptNames = new Map<string, string>();
     observer: ServerObserver | undefined;
@@ -125,6 +127,7 @@ export class Simulator {
         );
         for (const primary of hasReplica ? this.servers : [])
             this.#attachReplica(primary, new FakeServer(this.time, 'replica', 0));
+        this.readDelayMs = this.random.chance(0.5) ? this.random.next() : 0;
     }
 
     /** Whether the faults can keep a live client from Redis for so long that its leases expire. */
