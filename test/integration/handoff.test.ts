@@ -2,8 +2,10 @@ import { assert } from 'chai';
 import type { AcquireOptions, Lease, RedisLock } from '../../src';
 import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
 import { POLL_INTERVAL_MS } from '../../src/store/LockStore';
+import { RedisStore } from '../../src/store/RedisStore';
 import { ACQUIRE, RELEASE } from '../../src/store/scripts';
 import { assertRejects } from '../support/assertRejects';
+import { collectGarbage } from '../support/heap';
 import { afterTest } from '../support/hooks';
 import { LockProcess } from '../support/LockProcess';
 import { openLock } from '../support/locks';
@@ -214,6 +216,33 @@ suite('Handoff', () => {
         await waitFor(() => messages.includes(holderId));
         assert.deepEqual(messages, ['', holderId]);
     });
+
+    for (const [ending, end] of [
+        ['is handed the lock', () => first.release()],
+        ['claims a reservation', () => redis.client.del(standbyKey('key')).then(() => first.release())],
+        ['gives up', async (controller: AbortController) => controller.abort()],
+    ] as const) {
+        test(`the client retains nothing of the polls of a waiter that ${ending}`, async () => {
+            const handoffs: WeakRef<object>[] = [];
+            // oxlint-disable-next-line typescript/unbound-method -- it is applied to the right receiver below
+            const { acquire } = RedisStore.prototype;
+            RedisStore.prototype.acquire = async function (...args) {
+                const reply = await acquire.apply(this, args);
+                if (reply.status === 'contended' && reply.handoff) handoffs.push(new WeakRef(reply.handoff));
+                return reply;
+            };
+            afterTest(() => (RedisStore.prototype.acquire = acquire));
+            const controller = new AbortController();
+            const { lease } = await standBy(rival, { signal: controller.signal });
+            await end(controller);
+            await lease.catch(() => undefined);
+            assert.isNotEmpty(handoffs);
+            await waitFor(() => {
+                collectGarbage();
+                return handoffs.every((handoff) => handoff.deref() === undefined);
+            });
+        });
+    }
 
     test('it works at maxmemory', async () => {
         const { lease } = await standBy(rival);
