@@ -37,6 +37,7 @@ export class Driver {
     readonly address: string;
     readonly #client: RedisClient;
     readonly #refreshOptions: () => void;
+    /** Under load, combines commands into fewer socket writes. It does not change their order. */
     readonly #batcher: WriteBatcher | undefined;
     #stallDetector: StallDetector | undefined;
     #subscription: Subscription | undefined;
@@ -93,7 +94,7 @@ export class Driver {
     evalsha({ sha }: Script, keys: readonly string[], args: readonly Argument[]): Promise<unknown> {
         const client = this.#client;
         this.#batcher?.beforeWrite();
-        // The application's client may come from another version of ioredis, with a different Command class.
+        // EvalshaCommand is a faster equivalent of `client.evalsha`, but not for a client of another ioredis version.
         if (!(client instanceof Redis || client instanceof Cluster))
             return client.evalsha(sha, keys.length, ...keys, ...args);
         return client.sendCommand(new EvalshaCommand(sha, keys, args)) as Promise<unknown>;
