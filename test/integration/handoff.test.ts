@@ -2,7 +2,6 @@ import { assert } from 'chai';
 import type { AcquireOptions, Lease, RedisLock } from '../../src';
 import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
 import { POLL_INTERVAL_MS } from '../../src/store/LockStore';
-import { RedisStore } from '../../src/store/RedisStore';
 import { ACQUIRE, RELEASE } from '../../src/store/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { collectGarbage } from '../support/heap';
@@ -223,23 +222,23 @@ suite('Handoff', () => {
         ['gives up', async (controller: AbortController) => controller.abort()],
     ] as const) {
         test(`the client retains nothing of the polls of a waiter that ${ending}`, async () => {
-            const handoffs: WeakRef<object>[] = [];
-            // oxlint-disable-next-line typescript/unbound-method -- it is applied to the right receiver below
-            const { acquire } = RedisStore.prototype;
-            RedisStore.prototype.acquire = async function (...args) {
-                const reply = await acquire.apply(this, args);
-                if (reply.status === 'contended' && reply.handoff) handoffs.push(new WeakRef(reply.handoff));
-                return reply;
+            const polls: WeakRef<object>[] = [];
+            /* oxlint-disable typescript/unbound-method, no-extend-native -- the store's map of polls is private */
+            const { set } = Map.prototype;
+            Map.prototype.set = function (key: unknown, value: { nonce?: string } | undefined) {
+                if (value?.nonce !== undefined) polls.push(new WeakRef(value));
+                return set.call(this, key, value);
             };
-            afterTest(() => (RedisStore.prototype.acquire = acquire));
+            afterTest(() => (Map.prototype.set = set));
+            /* oxlint-enable typescript/unbound-method, no-extend-native */
             const controller = new AbortController();
             const { lease } = await standBy(rival, { signal: controller.signal });
             await end(controller);
             await lease.catch(() => undefined);
-            assert.isNotEmpty(handoffs);
+            assert.isNotEmpty(polls);
             await waitFor(() => {
                 collectGarbage();
-                return handoffs.every((handoff) => handoff.deref() === undefined);
+                return polls.every((poll) => poll.deref() === undefined);
             });
         });
     }
