@@ -119,6 +119,18 @@ suite('Races and slow replies', () => {
         await waiter;
     });
 
+    test('a multi-key call that times out reports the key that was refused, although another has no reply', async () => {
+        await lock.acquire(null, 'held');
+        const [acquire, reply] = [store.acquire.bind(store), new Gate()];
+        store.acquire = (key, ...args) =>
+            key === 'slow' ? reply.opened.then(() => acquire(key, ...args)) : acquire(key, ...args);
+        try {
+            assert.isNull(await lock.tryAcquire(null, ['held', 'slow'], { timeout: 1 }));
+        } finally {
+            reply.open();
+        }
+    });
+
     test('a call that is aborted while its request is in flight leaves no lock', async () => {
         const [acquire, reply] = [store.acquire.bind(store), new Gate()];
         store.acquire = (...args) => reply.opened.then(() => acquire(...args));
