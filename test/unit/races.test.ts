@@ -131,6 +131,16 @@ suite('Races and slow replies', () => {
         }
     });
 
+    test('a refused multi-key try does not wait for its last rollback', async () => {
+        await lock.acquire(null, 'held');
+        const [release, reply] = [store.release.bind(store), new Gate()];
+        let rollbacks = 0;
+        store.release = (terms) => (++rollbacks === 2 ? reply.opened.then(() => release(terms)) : release(terms));
+        let result: Lease | null | undefined;
+        void lock.tryAcquire(null, ['free', 'held']).then((lease) => (result = lease));
+        await waitFor(() => result === null && rollbacks === 2).finally(() => reply.open());
+    });
+
     test('a call that is aborted while its request is in flight leaves no lock', async () => {
         const [acquire, reply] = [store.acquire.bind(store), new Gate()];
         store.acquire = (...args) => reply.opened.then(() => acquire(...args));
