@@ -1,4 +1,4 @@
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import type { Lease, RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/MemoryStore';
@@ -139,6 +139,26 @@ suite('Races and slow replies', () => {
         let result: Lease | null | undefined;
         void lock.tryAcquire(null, ['free', 'held']).then((lease) => (result = lease));
         await waitFor(() => result === null && rollbacks === 2).finally(() => reply.open());
+    });
+
+    test('after an outage, a multi-key waiter whose other key is slow does not delay other waiters', async () => {
+        const [acquire, reply] = [store.acquire.bind(store), new Gate()];
+        const failedKeys = new Set<string>();
+        store.acquire = async (key, ...args) => {
+            if (!failedKeys.has(key)) {
+                failedKeys.add(key);
+                throw outageError();
+            }
+            if (key === 'slow') await reply.opened;
+            return acquire(key, ...args);
+        };
+        const multiKey = lock.acquire(null, ['fast', 'slow'], { timeout: Infinity });
+        // It is now the first to probe the server.
+        await nextIteration();
+        let isServed = false;
+        void lock.acquire(null, 'other', { timeout: Infinity }).then(() => (isServed = true));
+        await waitFor(() => isServed).finally(() => reply.open());
+        await multiKey;
     });
 
     test('a call that is aborted while its request is in flight leaves no lock', async () => {
