@@ -24,7 +24,7 @@ export const MAX_LISTED_WAITERS = 10;
  * The protocol: a client acquires a key for a TTL and may renew it. Contenders join a FIFO wait queue, which is
  * ordered by their tickets. A release reserves the key for the first waiter and notifies it, and the waiter claims the
  * reservation by calling `acquire` again. A notification only means "retry" and grants nothing, so it may be lost, late
- * or duplicated. If the first waiter has polled just before, the release skips that round trip with a {@link Handoff}.
+ * or duplicated. If the first waiter has polled just before, the release skips that round trip with a handoff.
  *
  * Every operation is atomic on each server. It is also idempotent, provided that the caller accepts no grant for a
  * holder id that it has released. Durations are in milliseconds.
@@ -53,6 +53,12 @@ export interface LockStore {
 
     /** @param ticket the ticket from an earlier reply, or {@link NEW_TICKET}. Without it, the caller is not queued. */
     acquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply>;
+
+    /**
+     * Returns the fencing token, once, if a release has granted the lock since the waiter's latest poll was refused. Such
+     * a handoff is a second, deferred reply to that poll, for the TTL that it requested. A notification announces it.
+     */
+    takeHandoff?(key: string, holderId: string): number | undefined;
 
     /**
      * Transfers an exclusive lock to a new holder id, and extends it to at least `ttl`.
@@ -109,12 +115,6 @@ export interface StoreListener extends ConnectionListener {
     onNotification(holderId?: string): void;
 }
 
-/** A second, deferred reply to a waiter's latest poll. */
-export interface Handoff {
-    /** Set, just before a notification, if a release has granted the lock for the TTL that the poll requested. */
-    readonly fencingToken: number | undefined;
-}
-
 export type AcquireReply = Granted | Contended;
 
 export interface Granted {
@@ -130,8 +130,6 @@ export interface Contended {
     readonly retryIn: number;
     /** The value of the lock key, which may be application data. Undefined if the lock is shared. */
     readonly holderId: string | undefined;
-    /** Present if a release may still grant the lock in reply to this request. */
-    readonly handoff?: Handoff | undefined;
     /** The waiter has Redlock votes that it must give back, and so needs a new holder id. */
     readonly mustRollBack?: true;
 }

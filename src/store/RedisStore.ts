@@ -10,7 +10,7 @@ import { escapeGlob } from './glob';
 import { GracePeriod } from './GracePeriod';
 import { MAX_HOLDER_ID_BYTES, parseHolderId, permitsOf } from './holderId';
 import { POLL_INTERVAL_MS } from './LockStore';
-import type { AcquireReply, Contended, Handoff, LockStore, Release, StoredLock, StoreListener } from './LockStore';
+import type { AcquireReply, Contended, LockStore, Release, StoredLock, StoreListener } from './LockStore';
 import { probeOptions, probeScripts } from './probes';
 import { ReleaseQueue } from './ReleaseQueue';
 import { ACQUIRE, CHANNEL_PREFIX, INSPECT, RELEASE, RENEW, RENEW_ACQUIRED, SHARED_VALUE, TRANSFER } from './scripts';
@@ -34,8 +34,10 @@ interface Refusal {
 }
 
 /** A poll that a release may answer with a handoff, by quoting its nonce. */
-interface Standby extends Handoff {
+interface Standby {
+    readonly key: string;
     readonly nonce: string;
+    /** Present once the handoff has arrived. */
     fencingToken: number | undefined;
 }
 
@@ -45,7 +47,7 @@ export class RedisStore implements LockStore {
     readonly #settings: Settings;
     readonly #gracePeriod: GracePeriod;
     readonly #releases: ReleaseQueue;
-    /** The latest poll of each waiter, by holder id, until it is granted the lock or leaves the queue. */
+    /** The latest poll of each holder id, which waits for one key at a time, until it has the lock or leaves the queue. */
     readonly #standbys = new Map<string, Standby>();
     #listener: StoreListener | undefined;
 
@@ -106,6 +108,12 @@ export class RedisStore implements LockStore {
         return this.#sendInOrder(key, holderId, send, (reply) => (reply.status === 'granted' ? undefined : reply));
     }
 
+    takeHandoff(key: string, holderId: string): number | undefined {
+        const standby = this.#standbys.get(holderId);
+        this.#standbys.delete(holderId);
+        return standby?.key === key ? standby.fencingToken : undefined;
+    }
+
     async transfer(key: string, previousHolderId: string, holderId: string, ttl: number): Promise<number | undefined> {
         const send = (): Promise<number> => this.#sendTransfer(key, previousHolderId, holderId, ttl);
         return (await this.#sendInOrder(key, holderId, send, refusalIfZero)) || undefined;
@@ -127,7 +135,7 @@ export class RedisStore implements LockStore {
     }
 
     release(release: Release): Promise<boolean> {
-        if (this.#standbys.size > 0) this.#standbys.delete(release.holderId);
+        this.#standbys.delete(release.holderId);
         return this.#releases.add(release);
     }
 
@@ -177,19 +185,20 @@ export class RedisStore implements LockStore {
     }
 
     async #sendAcquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply> {
-        const standby = ticket === undefined ? undefined : this.#standBy(holderId);
+        const nonce = ticket === undefined ? undefined : this.#standBy(key, holderId);
         const grace = this.#gracePeriod.grantArguments();
         // The uncontended path sends no more than it needs.
         const keys = ticket === undefined ? this.#keysFor(key).slice(0, 3) : this.#keysFor(key);
         const isPlain = grace.length === 0 && ticket === undefined;
-        const args = isPlain ? [holderId, ttl] : [holderId, ttl, ticket ?? '', standby?.nonce ?? '', ...grace];
+        const args = isPlain ? [holderId, ttl] : [holderId, ttl, ticket ?? '', nonce ?? '', ...grace];
         const reply = (await this.#connection.runReplicated(ACQUIRE, keys, args, isSuccess)) as
             number | ContendedReply | GraceReply;
+        const mayBeHandedOff = typeof reply !== 'number' && this.#acceptsHandoff();
+        if (nonce !== undefined && !mayBeHandedOff) this.#standbys.delete(holderId);
         if (typeof reply !== 'number') {
             if (reply[0] === 'grace') throw this.#gracePeriodError(key, reply);
-            return this.#toContended(reply, this.#acceptsHandoff() ? standby : undefined);
+            return this.#toContended(reply);
         }
-        if (standby !== undefined) this.#standbys.delete(holderId);
         // If the connection dropped while the request was in flight, a restarted server may have granted it.
         if (grace.length === 0 && this.#gracePeriod.mayHaveRestarted)
             return this.#sendAcquire(key, holderId, ttl, ticket);
@@ -224,7 +233,7 @@ export class RedisStore implements LockStore {
         return scriptKeysFor(lockKey);
     }
 
-    #toContended([, ticket, position, pttl, value]: ContendedReply, handoff: Handoff | undefined): Contended {
+    #toContended([, ticket, position, pttl, value]: ContendedReply): Contended {
         const holderId = exclusiveHolderOf(value);
         // A foreign holder does not notify the first waiter when it releases.
         const isBehindForeignHolder = position === 0 && holderId !== undefined && parseHolderId(holderId) === undefined;
@@ -235,17 +244,17 @@ export class RedisStore implements LockStore {
         const retryIn = Math.min(pollInterval, untilExpiry) + position * POLL_DELAY_PER_POSITION_MS;
         // With a fixed limit, all waiters far back in a long queue would poll at the same moment.
         const limit = Math.round((MAX_POLL_INTERVAL_MS * (1 + Math.random())) / 2);
-        return { status: 'contended', ticket, holderId, handoff, retryIn: Math.min(retryIn, limit) };
+        return { status: 'contended', ticket, holderId, retryIn: Math.min(retryIn, limit) };
     }
 
-    /** Precedes each poll, because the handoff can arrive before its reply. No earlier poll can be answered any more. */
-    #standBy(holderId: string): Standby | undefined {
+    /** Returns the nonce for a poll, which replaces the previous one. It is noted now, because a handoff can overtake the reply. */
+    #standBy(key: string, holderId: string): string | undefined {
         this.#standbys.delete(holderId);
         if (!this.#acceptsHandoff()) return undefined;
         // Any client can publish to the channel, so the nonce must be unguessable.
-        const standby: Standby = { nonce: randomUUID(), fencingToken: undefined };
-        this.#standbys.set(holderId, standby);
-        return standby;
+        const nonce = randomUUID();
+        this.#standbys.set(holderId, { key, nonce, fencingToken: undefined });
+        return nonce;
     }
 
     /** Every message notifies its waiter. One that quotes the nonce of that waiter's latest poll is also a handoff. */
@@ -254,8 +263,8 @@ export class RedisStore implements LockStore {
         const standby = this.#standbys.get(holderId ?? '');
         if (standby !== undefined && standby.nonce === nonce) {
             // Only the first counts, because it reveals the nonce to whoever can read the channel.
-            this.#standbys.delete(holderId ?? '');
-            if (this.#acceptsHandoff()) standby.fencingToken = Number(fencingToken);
+            if (this.#acceptsHandoff()) standby.fencingToken ??= Number(fencingToken);
+            else this.#standbys.delete(holderId ?? '');
         }
         this.#listener?.onNotification(holderId);
     }
