@@ -73,7 +73,7 @@ const OPTION_NAMES = [...RESUME_OPTION_NAMES, 'timeout', 'owner', 'mode', 'permi
  *
  * @throws BadRequestException `BAD_ARGUMENT`, naming the argument or option
  */
-export function validateCall(call: RawAcquireCall, settings: Settings): AcquireRequest {
+export function validatedRequest(call: RawAcquireCall, settings: Settings): AcquireRequest {
     const { method, context, options } = call;
     validateContext(context);
     const kind = LEASE_KINDS[method];

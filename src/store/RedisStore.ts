@@ -105,7 +105,7 @@ export class RedisStore implements LockStore {
 
     acquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply> {
         const send = (): Promise<AcquireReply> => this.#sendAcquire(key, holderId, ttl, ticket);
-        return this.#sendInOrder(key, holderId, send, (reply) => (reply.status === 'granted' ? undefined : reply));
+        return this.#sendAndReconcile(key, holderId, send, (reply) => (reply.status === 'granted' ? undefined : reply));
     }
 
     takeHandoff(key: string, holderId: string): number | undefined {
@@ -116,7 +116,7 @@ export class RedisStore implements LockStore {
 
     async transfer(key: string, previousHolderId: string, holderId: string, ttl: number): Promise<number | undefined> {
         const send = (): Promise<number> => this.#sendTransfer(key, previousHolderId, holderId, ttl);
-        return (await this.#sendInOrder(key, holderId, send, refusalIfZero)) || undefined;
+        return (await this.#sendAndReconcile(key, holderId, send, refusalIfZero)) || undefined;
     }
 
     async renew(key: string, holderId: string, ttl: number, hasWaited = false): Promise<boolean> {
@@ -126,7 +126,7 @@ export class RedisStore implements LockStore {
         // holder may so far have only a reservation.
         const keys = permitsOf(holderId) === 1 && this.#settings.topology !== 'redlock' ? [allKeys[0]] : allKeys;
         const send = (): Promise<unknown> => this.#connection.runReplicated(RENEW, keys, args, isSuccess);
-        const renewal = this.#sendInOrder(key, holderId, send, refusalIfZero);
+        const renewal = this.#sendAndReconcile(key, holderId, send, refusalIfZero);
         if (hasWaited && keys !== allKeys) {
             // It only serves `inspect`, so a failure does not matter.
             this.#connection.run(RENEW_ACQUIRED, allKeys.slice(-1), [holderId, ttl]).catch(() => undefined);
@@ -141,7 +141,7 @@ export class RedisStore implements LockStore {
 
     async inspect(key: string): Promise<StoredLock> {
         const send = (): Promise<unknown> => this.#connection.run(INSPECT, this.#keysFor(key), []);
-        const reply = await this.#sendInOrder(key, undefined, send, () => ({}));
+        const reply = await this.#sendAndReconcile(key, undefined, send, () => ({}));
         const [pttl, waiters, holderIds, firstWaiterIds, times] = reply as InspectReply;
         const expiresIn = pttl === -1 ? Infinity : Math.max(pttl, 0);
         const acquiredAt = new Map<string, number>();
@@ -166,7 +166,7 @@ export class RedisStore implements LockStore {
      * @param holderId the holder whose lock the request can create or extend, if any
      * @param refusalOf returns undefined for a reply that no missing release could change, such as a grant
      */
-    async #sendInOrder<Reply>(
+    async #sendAndReconcile<Reply>(
         key: string,
         holderId: string | undefined,
         send: () => Promise<Reply>,
