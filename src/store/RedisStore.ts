@@ -13,7 +13,17 @@ import { POLL_INTERVAL_MS } from './LockStore';
 import type { AcquireReply, Contended, LockStore, Release, StoredLock, StoreListener } from './LockStore';
 import { probeOptions, probeScripts } from './probes';
 import { ReleaseQueue } from './ReleaseQueue';
-import { ACQUIRE, CHANNEL_PREFIX, INSPECT, RELEASE, RENEW, RENEW_ACQUIRED, SHARED_VALUE, TRANSFER } from './scripts';
+import {
+    ACQUIRE,
+    CHANNEL_PREFIX,
+    INSPECT,
+    RELEASE,
+    RENEW,
+    RENEW_ACQUIRED,
+    RETAINED_MARK,
+    SHARED_VALUE,
+    TRANSFER,
+} from './scripts';
 import type { ContendedReply, GraceReply, InspectReply } from './scripts';
 
 /** A waiter polls this much later for each waiter ahead of it, so that a long queue does not flood Redis. */
@@ -145,8 +155,10 @@ export class RedisStore implements LockStore {
         const [pttl, waiters, holderIds, firstWaiterIds, times] = reply as InspectReply;
         const expiresIn = pttl === -1 ? Infinity : Math.max(pttl, 0);
         const acquiredAt = new Map<string, number>();
-        for (let index = 0; index < times.length; index += 2)
-            acquiredAt.set(times[index] ?? '', Number(times[index + 1]));
+        for (let index = 0; index < times.length; index += 2) {
+            const time = Number(times[index + 1]);
+            if (time !== RETAINED_MARK) acquiredAt.set(times[index] ?? '', time);
+        }
         return { holderIds, acquiredAt, expiresIn, waiters, firstWaiterIds };
     }
 

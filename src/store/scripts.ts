@@ -6,11 +6,11 @@
  *   KEYS[2]  queueKey    The wait queue: a sorted set of holder ids. A positive score is a ticket (server time in µs),
  *                        plus SILENT_MARK while the waiter has not polled since the last sweep.
  *                        A negative score marks a reservation, and is its negated expiry time in ms.
- *   KEYS[3]  holdersKey  The holders of a shared lock or semaphore: a sorted set scored by expiry time in ms. It
- *                        also lists an exclusive holder with an owner whose lock is released but retained.
+ *   KEYS[3]  holdersKey  The holders of a shared lock or semaphore: a sorted set scored by expiry time in ms.
  *   KEYS[4]  standbyKey  `<nonce> <TTL> <holder id>` of the first waiter, for STANDBY_TTL_MS after its last poll.
- *   KEYS[5]  acquiredKey The holders that had to wait: a sorted set scored by the time of their grant in ms. It expires
- *                        with the lock key, and serves only `inspect`.
+ *   KEYS[5]  acquiredKey The holders that had to wait: a sorted set scored by the time of their grant in ms. Also, scored
+ *                        RETAINED_MARK, a holder whose released lock is retained. It expires with the lock key, and
+ *                        serves `inspect` and `resume`, so a stale entry cannot affect mutual exclusion.
  *
  * An acquire that does not queue passes only the first three.
  *
@@ -41,6 +41,9 @@ export const SWEEP_INTERVAL_MS = QUEUE_TTL_MS / 2;
 
 /** For how long a poll shows that the first waiter is alive, so that a release may grant it the lock directly. */
 export const STANDBY_TTL_MS = 250;
+
+/** Replaces the time of a grant once its holder has released the lock. */
+export const RETAINED_MARK = 0;
 
 const GRACE_PERIOD_HELPER = `
 -- The rest of the grace period after a restart, in ms. It is over if the result is not positive.
@@ -333,7 +336,7 @@ local previousHolderId, holderId, ttl = ARGV[1], ARGV[2], tonumber(ARGV[3])
 local remaining = math.max(remainingTtl(previousHolderId), remainingTtl(holderId))
 -- Neither a reservation nor a released lock that minHoldTime retains can be transferred.
 if remaining <= 0 or hasReservation(previousHolderId) then return 0 end
-if redis.call('zscore', holdersKey, previousHolderId) then return 0 end
+if tonumber(redis.call('zscore', acquiredKey, previousHolderId) or '') == ${RETAINED_MARK} then return 0 end
 grant(holderId, math.max(ttl, remaining))
 return nowMicros
 `);
@@ -432,16 +435,15 @@ redis.call('zrem', queueKey, holderId)
 if wasFirstWaiter then redis.call('del', standbyKey) end
 local wasHeld = remainingTtl(holderId) > 0
 local wasShared = redis.call('zrem', holdersKey, holderId) == 1
-if wasHeld and wasShared and sharedLimitOf(holderId) then
+if wasHeld and wasShared then
     if retainFor > 0 then redis.call('zadd', holdersKey, nowMs + retainFor, holderId) end
     syncSharedTtl()
 elseif wasHeld then
-    setLock(holderId, retainFor)
     -- A retained key keeps its value, so record that the lock was released and can no longer be resumed.
     if retainFor > 0 and string.find(holderId, ';owner=', 1, true) then
-        redis.call('zadd', holdersKey, nowMs + retainFor, holderId)
-        redis.call('pexpire', holdersKey, retainFor)
+        redis.call('zadd', acquiredKey, ${RETAINED_MARK}, holderId)
     end
+    setLock(holderId, retainFor)
 end
 
 local nextWaiter = firstWaiter()

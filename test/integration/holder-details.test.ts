@@ -46,6 +46,13 @@ suite('Holder details', () => {
             assert.deepEqual((await observer.list(null, '*'))[0]?.holders, holders);
         });
 
+        test('show when a lock that minHoldTime retains was acquired', async () => {
+            const before = Date.now();
+            await lock.withLock(null, 'key', { owner: 'job', minHoldTime: 3_600_000 }, () => undefined);
+            const [holder] = (await observer.inspect(null, 'key')).holders;
+            assert.isAtLeast(Number(holder?.foreign === false && holder.acquiredAt), before);
+        });
+
         test('name the request behind an acquireLock', async () => {
             await lock.acquireLock(Context.fromTraceId('request-7'), 'key', TTL_MS, TTL_MS);
             assert.include((await holdersOf('key'))[0], { traceId: 'request-7', pid: process.pid });

@@ -68,6 +68,32 @@ suite('Shared locks and semaphores', () => {
         assert.isNull(await rival.tryAcquire(null, 'key', SHARED));
     });
 
+    suite('after the forced release of an exclusive lock that minHoldTime had retained', () => {
+        let formerHolderId: string;
+
+        setup(async () => {
+            const options = { owner: 'job', minHoldTime: 3_600_000 };
+            formerHolderId = await lock.withLock(null, 'key', options, (lease) => lease.holderId);
+            assert.isTrue(await rival.forceRelease(null, 'key', { owner: 'job' }));
+        });
+
+        test('are not freed by another release of that lock', async () => {
+            await rival.acquire(null, 'key', SHARED);
+            const wasReleased = await lock.forceRelease(null, 'key', { holderId: formerHolderId });
+            assert.isNull(await lock.tryAcquire(null, 'key'));
+            assert.isFalse(wasReleased);
+        });
+
+        test('have all their permits', async () => {
+            for (const client of [lock, rival]) assert.isNotNull(await client.tryAcquire(null, 'key', { permits: 2 }));
+        });
+
+        test('leave no keys behind', async () => {
+            await rival.withLock(null, 'key', SHARED, () => undefined);
+            assert.isEmpty(await redis.client.keys('*'));
+        });
+    });
+
     test('are lost by every holder when Redis loses its data', async () => {
         const options = { ...SHARED, ttl: 600 };
         const leases = await Promise.all([lock, rival].map((client) => client.acquire(null, 'key', options)));
