@@ -76,6 +76,7 @@ const HINTS: readonly (readonly [pattern: RegExp, hint: string])[] = [
 
 /** How a connection fails when only one side uses TLS. */
 const POSSIBLE_TLS_MISMATCH = /no reply|ECONNRESET|EPIPE|SSL routines|secure TLS|connection was closed|Protocol error/;
+const TLS_HINT = 'check whether the server expects TLS';
 
 /** Creates the cause of a timeout, naming the option that controls it. */
 export function stallError(timeoutMs: number, option: 'command_timeout' | 'connect_timeout'): Error {
@@ -139,7 +140,9 @@ export function classifyFailure(error: unknown, address: string, phase: 'opening
     const isRefusal = isReplyError(error) && !isRotation && !UNAVAILABLE.test(reason) && !BACKEND_LOST.test(reason);
 
     let hint = HINTS.find(([pattern]) => pattern.test(reason))?.[1];
-    if (phase === 'opening' && POSSIBLE_TLS_MISMATCH.test(reason)) hint ??= 'check whether the server expects TLS';
+    if (phase === 'opening' && POSSIBLE_TLS_MISMATCH.test(reason)) hint ??= TLS_HINT;
+    // The client's own connect timeout also covers a TLS handshake that is never answered.
+    if (phase === 'opening' && reason.includes('ETIMEDOUT')) hint = `${hint}, and ${TLS_HINT}`;
 
     const summary = isRefusal ? 'rejected the request' : 'is unavailable';
     const predicate = `${summary}: ${reason}${hint === undefined ? '' : ` (${hint})`}`;

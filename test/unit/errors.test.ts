@@ -1,7 +1,7 @@
 import { assert } from 'chai';
 import { ConfigException, ConnectionException } from 'pip-services4-commons-node';
 import { isLockError } from '../../src';
-import { classifyFailure } from '../../src/connect/failures';
+import { classifyFailure, stallError } from '../../src/connect/failures';
 import { isRetryable, leaseEndedError, serverError, toCallerError } from '../../src/errors';
 
 suite('isLockError', () => {
@@ -57,4 +57,16 @@ suite('Classification of server replies', () => {
             );
         });
     }
+});
+
+suite('A connection attempt that times out', () => {
+    test('suggests a TLS mismatch when opening, whichever timer fires first', () => {
+        for (const cause of [stallError(500, 'connect_timeout'), new Error('connect ETIMEDOUT')]) {
+            assert.match(classifyFailure(cause, 'redis:6379', 'opening').message, /options\.connect_timeout.*TLS/);
+        }
+    });
+
+    test('does not suggest it once the configuration has worked', () => {
+        assert.notInclude(classifyFailure(new Error('connect ETIMEDOUT'), 'redis:6379', 'open').message, 'TLS');
+    });
 });
