@@ -400,7 +400,7 @@ export const RELEASE = defineScript(
     `
 -- Fast path: an exclusive lock without waiters.
 if (ARGV[2] or '0') == '0' and redis.call('get', KEYS[1]) == ARGV[1] and redis.call('exists', KEYS[2]) == 0 then
-    redis.call('del', KEYS[1], KEYS[5])
+    redis.call('del', KEYS[1], KEYS[4], KEYS[5])
     return 1
 end
 ${GRACE_PERIOD_HELPER}
@@ -409,10 +409,12 @@ local holderId, retainFor = ARGV[1], tonumber(ARGV[2] or 0)
 
 redis.call('zrem', acquiredKey, holderId)
 
--- Hands an exclusive lock to the first waiter, if it stands by.
-local standby = lockValue == holderId and retainFor == 0 and redis.call('get', standbyKey)
-if standby and graceRemaining(ARGV[3]) <= 0 then
-    local nonce, ttl, waiter = string.match(standby, '^(%S+) (%d+) (.*)$')
+local nonce, ttl, waiter = string.match(redis.call('get', standbyKey) or '', '^(%S+) (%d+) (.*)$')
+if waiter == holderId then
+    -- The caller may have been given a reservation since it stood by, and must not hand the lock to itself.
+    redis.call('del', standbyKey)
+elseif waiter and lockValue == holderId and retainFor == 0 and graceRemaining(ARGV[3]) <= 0 then
+    -- Hands an exclusive lock to the first waiter, if it stands by.
     local isFirst = waiter == redis.call('zrange', queueKey, 0, 0)[1]
     -- Clients ignore the empty message, which only finds out whether the waiter is dead.
     if isFirst and (not isLivenessDetectable(waiter) or notify(waiter, '')) then
@@ -432,7 +434,6 @@ end
 --   none of these                  changes nothing: the release is late or repeated
 local wasFirstWaiter = firstWaiter() == holderId
 redis.call('zrem', queueKey, holderId)
-if wasFirstWaiter then redis.call('del', standbyKey) end
 local wasHeld = remainingTtl(holderId) > 0
 local wasShared = redis.call('zrem', holdersKey, holderId) == 1
 if wasHeld and wasShared then

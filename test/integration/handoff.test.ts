@@ -194,6 +194,22 @@ suite('Handoff', () => {
         await Promise.all([released, assertRejects(lease, 'LOCK_ABORTED'), next]);
     });
 
+    test('a waiter that gives up does not hand the lock to its own reservation', async () => {
+        const controller = new AbortController();
+        const { lease, holderId } = await standBy(rival, { signal: controller.signal });
+        const next = rival.acquire(null, 'key');
+        await waitFor(() => redis.client.zcard(queueKey('key')), 2);
+        // As when a retention ends. The try then reserves the key, and the waiter's release follows on the same socket.
+        await redis.client.del('key');
+        const tried = rival.tryAcquire(null, 'key');
+        controller.abort();
+        await assertRejects(lease, 'LOCK_ABORTED');
+        assert.isNull(await tried);
+        const { holders } = await rival.inspect(null, 'key');
+        assert.notInclude(JSON.stringify(holders), holderId);
+        await next;
+    });
+
     test('a dead waiter is skipped, and no token is published for it, which a replica could still deliver', async () => {
         const child = await LockProcess.start(redis.settings);
         const acquire = (): Promise<Lease> => child.run((state) => state.lock.acquire(null, 'key'), null);
