@@ -136,7 +136,7 @@ export function classifyFailure(error: unknown, address: string, phase: 'opening
     // Credentials that used to work have been rotated, and the next connection attempt looks them up again.
     const isRotation = phase === 'open' && BAD_CREDENTIALS.test(reason);
     const isPermanent = isProgrammingError(error) || PERMANENT.some((pattern) => pattern.test(reason));
-    const retryable = isRotation || !isPermanent;
+    const isTransient = isRotation || !isPermanent;
     const isRefusal = isReplyError(error) && !isRotation && !UNAVAILABLE.test(reason) && !BACKEND_LOST.test(reason);
 
     let hint = HINTS.find(([pattern]) => pattern.test(reason))?.[1];
@@ -146,7 +146,7 @@ export function classifyFailure(error: unknown, address: string, phase: 'opening
 
     const summary = isRefusal ? 'rejected the request' : 'is unavailable';
     const predicate = `${summary}: ${reason}${hint === undefined ? '' : ` (${hint})`}`;
-    return serverError(isRefusal ? 'SERVER_REFUSED' : 'CONNECTION_FAILED', address, predicate, { reason, retryable });
+    return serverError(isRefusal ? 'SERVER_REFUSED' : 'CONNECTION_FAILED', address, predicate, { reason, isTransient });
 }
 
 /** Returns the cause without secrets, and without the names of ioredis options that users cannot set. */

@@ -1,4 +1,4 @@
-import { isRetryable, outageOf } from '../errors';
+import { isTransientError, outageOf } from '../errors';
 import { ListTable } from '../LinkedList';
 import type { ListNode } from '../LinkedList';
 import { RETRY_BATCH_SIZE, RetryScheduler } from '../retry';
@@ -144,7 +144,7 @@ export class ReleaseQueue {
             wasHeld = Boolean(await this.#send(release));
         } catch (error) {
             pending.sending = undefined;
-            if (isRetryable(error) && this.#isStillNeeded(pending)) this.#scheduleRetry(pending, outageOf(error));
+            if (isTransientError(error) && this.#isStillNeeded(pending)) this.#scheduleRetry(pending, outageOf(error));
             else this.#finish(pending);
             throw error;
         }

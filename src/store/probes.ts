@@ -2,7 +2,7 @@
 import { isKeyForbidden, isUnexplainedDisconnect } from '../connect/failures';
 import type { RedisConnection } from '../connect/RedisConnection';
 import type { Settings } from '../config/settings';
-import { badOption, isLockError, isRetryable } from '../errors';
+import { badOption, isLockError, isTransientError } from '../errors';
 import { scriptKeysFor } from './auxiliaryKeys';
 import { RELEASE, TRANSFER } from './scripts';
 
@@ -28,7 +28,7 @@ export async function probeOptions(connection: RedisConnection, settings: Settin
     if (settings.replicas > 0) await probeWait(connection, settings);
     if (settings.grace_period > 0) {
         await probeUptime(connection, settings).catch((error: unknown) => {
-            throw isRetryable(error) ? error : missingCommandError('options.grace_period', 'INFO', error);
+            throw isTransientError(error) ? error : missingCommandError('options.grace_period', 'INFO', error);
         });
     }
 }

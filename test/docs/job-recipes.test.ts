@@ -1,6 +1,6 @@
 /** Runs the recipes for jobs as printed, as plain JavaScript. */
 import { assert } from 'chai';
-import { isLockError } from '../../src';
+import { isTransientError } from '../../src';
 import type { RedisLock } from '../../src';
 import { ACQUIRE, TRANSFER } from '../../src/store/scripts';
 import { assertRejects } from '../support/assertRejects';
@@ -40,10 +40,11 @@ suite('Job recipes', () => {
         const sleep = (): void => {
             retries++;
             proxy.redirect(redis.port);
+            proxy.rejectScripts(undefined);
         };
         const application = { lock, context: null, reports: { send: job }, importer: { run: job } };
         const code = recipeWith('function retryOutage') + recipeWith(recipe);
-        return runRecipe(code, { ...application, isLockError, sleep, Date: { now: () => 0 }, ...scope });
+        return runRecipe(code, { ...application, isTransientError, sleep, Date: { now: () => 0 }, ...scope });
     }
 
     function startOutage(): void {
@@ -68,6 +69,17 @@ suite('Job recipes', () => {
             assert.strictEqual(runs, 1);
         });
 
+        test('runs although the server rejects scripts for a moment', async () => {
+            proxy.rejectScripts('ERR internal error');
+            await run('nightly-report');
+            assert.deepEqual({ retries, runs }, { retries: 1, runs: 1 });
+        });
+
+        test('does not retry a key that holds application data', async () => {
+            await redis.client.rpush('nightly-report', 'item');
+            await assertRejects(run('nightly-report', { sleep: () => assert.fail('retried') }), 'SERVER_REFUSED');
+        });
+
         test('reports an outage that outlasts the retries', async () => {
             startOutage();
             let now = 0;
@@ -79,6 +91,14 @@ suite('Job recipes', () => {
             await lock.close(null);
             await assertRejects(run('nightly-report'), 'CLOSED');
         });
+    });
+
+    test('a queued job runs although the server rejects scripts for a moment', async () => {
+        const job = { key: 'import:42', owner: 'job-1' };
+        await lock.acquire(null, job.key, { owner: job.owner, ttl: 600_000, autoRenew: false });
+        proxy.rejectScripts('ERR internal error');
+        await run('lock.resume(', { job });
+        assert.deepEqual({ retries, runs }, { retries: 1, runs: 1 });
     });
 
     test('a queued job that is delivered twice runs once, although the reply to resume is lost', async () => {

@@ -23,6 +23,9 @@ interface Link extends Route {
     resetOnDataFrom?: Socket;
 }
 
+/** The command and the script or its hash. Only the separators contain a carriage return. */
+const SCRIPT_REQUEST = /\$\d\r\n(eval)(?:sha)?\r\n\$\d+\r\n[^\r]*\r\n/gi;
+
 const ALL: RouteFilter = () => true;
 const NONE: RouteFilter = () => false;
 
@@ -39,6 +42,8 @@ export class TcpProxy {
     #delay = { ms: 0, applies: NONE };
     #isPartitioned = NONE;
     #trigger: { readonly text: string; readonly action: (link: Link) => unknown } | undefined;
+    #scriptError: string | undefined;
+    #rejectedScripts = 0;
 
     private constructor(targetPort: number) {
         this.#targetPort = targetPort;
@@ -70,6 +75,16 @@ export class TcpProxy {
     /** The number of connections accepted so far. */
     get connectionCount(): number {
         return this.#connectionCount;
+    }
+
+    /** The number of scripts that {@link rejectScripts} has affected so far. */
+    get rejectedScripts(): number {
+        return this.#rejectedScripts;
+    }
+
+    /** Answers every script with this error, without running it, until it is called with undefined. */
+    rejectScripts(error: string | undefined): void {
+        this.#scriptError = error;
     }
 
     /** Delays traffic by this many milliseconds in each direction. */
@@ -137,7 +152,7 @@ export class TcpProxy {
                 link.sockets[0].resetAndDestroy();
                 return;
             }
-            link.backlog.push({ receivedAt: clock(), data, destination });
+            link.backlog.push({ receivedAt: clock(), data: this.#replaceScripts(data), destination });
             this.#forward(link);
             if (this.#trigger === undefined || !data.includes(this.#trigger.text)) return;
             this.#trigger.action(link);
@@ -146,6 +161,17 @@ export class TcpProxy {
         // Every error is followed by a close event.
         source.on('error', () => undefined);
         source.on('close', () => this.#forward(link));
+    }
+
+    /** The server sends the error, which keeps the replies in order. A request must not be split across chunks. */
+    #replaceScripts(data: Buffer): Buffer {
+        if (this.#scriptError === undefined) return data;
+        const script = `return { err = '${this.#scriptError}' }`;
+        const requests = data.toString('latin1').replaceAll(SCRIPT_REQUEST, (_request, command: string) => {
+            this.#rejectedScripts += 1;
+            return `$4\r\n${command}\r\n$${script.length}\r\n${script}\r\n`;
+        });
+        return Buffer.from(requests, 'latin1');
     }
 
     /** Delivers whatever is due. A partition also hides from each end that the other one has closed. */

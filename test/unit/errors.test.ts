@@ -2,7 +2,7 @@ import { assert } from 'chai';
 import { ConfigException, ConnectionException } from 'pip-services4-commons-node';
 import { isLockError } from '../../src';
 import { classifyFailure, stallError } from '../../src/connect/failures';
-import { isRetryable, leaseEndedError, serverError, toCallerError } from '../../src/errors';
+import { isTransientError, leaseEndedError, serverError, toCallerError } from '../../src/errors';
 
 suite('isLockError', () => {
     test('matches any code of the package, or the given one', () => {
@@ -37,7 +37,7 @@ suite('toCallerError', () => {
 });
 
 suite('Classification of server replies', () => {
-    for (const [reply, code, retryable] of [
+    for (const [reply, code, isTransient] of [
         ['UNBLOCKED force unblock from blocking operation', 'CONNECTION_FAILED', true],
         ['ERR WAIT cannot be used with replica instances', 'CONNECTION_FAILED', true],
         ['LOADING Redis is loading the dataset in memory', 'CONNECTION_FAILED', true],
@@ -48,12 +48,12 @@ suite('Classification of server replies', () => {
         ['WRONGPASS invalid username-password pair', 'SERVER_REFUSED', false],
         ["ERR unknown command 'evalsha'", 'SERVER_REFUSED', false],
     ] as const) {
-        test(`"${reply}" is ${code} and ${retryable ? 'retryable' : 'permanent'}, also for a copy`, async () => {
+        test(`"${reply}" is ${code} and ${isTransient ? 'transient' : 'permanent'}, also for a copy`, async () => {
             const error = classifyFailure(Object.assign(new Error(reply), { name: 'ReplyError' }), 'a:1', 'opening');
             assert.strictEqual(error.code, code);
             assert.deepEqual(
-                [isRetryable(error), isRetryable(await toCallerError(error, undefined))],
-                [retryable, retryable],
+                [isTransientError(error), isTransientError(await toCallerError(error, undefined))],
+                [isTransient, isTransient],
             );
         });
     }
