@@ -45,6 +45,8 @@ const withGracePeriod = thisLockWith('`options.grace_period`', { 'options.grace_
 const withReplica = thisLockWith('`options.replicas: 1`', { 'options.replicas': 1 });
 
 const SHORTER_TIMEOUT_MS = OVERLOAD.deadlineMs - 50;
+/** As the recipe recommends. */
+const MAX_WAITERS = OVERLOAD.deadlineMs / OVERLOAD.workMs / 2;
 
 const CONTENTION_LEGEND = 'More grants per second are better; in the other columns, lower is better.';
 const THROUGHPUT_LEGEND = 'Acquire-and-release cycles per second; higher is better.';
@@ -103,6 +105,10 @@ ${OVERLOAD.deadlineMs} ms after its arrival. The work stops when that signal abo
             thisLockGivingUp(`\`signal\` and \`timeout: ${SHORTER_TIMEOUT_MS}\``, (signal) => ({
                 signal,
                 timeout: SHORTER_TIMEOUT_MS,
+            })),
+            thisLockGivingUp(`\`signal\` and \`maxWaiters: ${MAX_WAITERS}\``, (signal) => ({
+                signal,
+                maxWaiters: MAX_WAITERS,
             })),
         ],
         ratios: [],

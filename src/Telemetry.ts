@@ -3,7 +3,7 @@ import { Descriptor } from 'pip-services4-components-node';
 import type { IContext, IReferences } from 'pip-services4-components-node';
 import { asContext } from './context';
 import type { LockContext } from './context';
-import { errorCode, formatKeys } from './errors';
+import { errorCode, formatKeys, isQueueFullError } from './errors';
 
 // The parts of the toolkit's ILogger, ICounters and ITracer that we use. Declared here to avoid a dependency on
 // pip-services4-observability-node.
@@ -40,6 +40,7 @@ const COUNTERS = [
     'acquire.exec_errors',
     'acquire.timeout',
     'acquire.aborted',
+    'acquire.queue_full',
     'lease.lost',
     'renew.exec_errors',
     'connection.lost',
@@ -121,7 +122,9 @@ export class Telemetry {
         this.count('acquire.exec_count');
         const endTiming = this.beginTiming('acquire.exec_time');
         const endTrace = this.beginTrace(context, 'acquire');
-        return (error) => {
+        return (thrown) => {
+            // Shedding load is not a failure, and a tracer that logs failures would write a line for each refusal.
+            const error = isQueueFullError(thrown) ? undefined : thrown;
             // A cancellation is the caller's decision, so it does not count as an error.
             if (errorCode(error) === 'LOCK_ABORTED') this.count('acquire.aborted');
             else if (error !== undefined) this.count('acquire.exec_errors');

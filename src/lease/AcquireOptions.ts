@@ -19,6 +19,17 @@ export interface AcquireOptions {
      */
     readonly timeout?: number | undefined;
 
+    /**
+     * Bounds the wait queue of an overloaded key. A call that finds this many waiters ahead of it, in any process, gives
+     * up at once as it would at its timeout. A call that has begun to wait is never refused later, even on the further
+     * keys of a multi-key lock. A positive integer, or `Infinity`.
+     *
+     * Choose the time that a caller can afford to wait, divided by the time for which each holds the lock.
+     *
+     * @defaultValue `options.max_waiters` (no limit)
+     */
+    readonly maxWaiters?: number | undefined;
+
     /** Cancels the wait with `LOCK_ABORTED`. It has no effect on a lock that has already been acquired. */
     readonly signal?: AbortSignal | undefined;
 
@@ -68,7 +79,7 @@ export interface AcquireOptions {
 }
 
 /** Options of `campaign`. A candidate waits indefinitely, and aborting `signal` resigns. */
-export type CampaignOptions = Omit<AcquireOptions, 'timeout'>;
+export type CampaignOptions = Omit<AcquireOptions, 'timeout' | 'maxWaiters'>;
 
 /** Options of `resume`. */
 export type ResumeOptions = Pick<AcquireOptions, 'ttl' | 'signal' | 'autoRenew' | 'minHoldTime' | 'maxHoldTime'>;

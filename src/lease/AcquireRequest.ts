@@ -49,6 +49,9 @@ export interface AcquireRequest {
     readonly ttl: number;
     readonly hasExplicitTtl: boolean;
     readonly timeout: number;
+    /** Infinity if there is no limit. */
+    readonly maxWaiters: number;
+    readonly hasExplicitMaxWaiters: boolean;
     readonly signal: AbortSignal | undefined;
     readonly autoRenew: boolean;
     readonly minHoldTime: number;
@@ -66,7 +69,7 @@ const MAX_OWNER_LENGTH = 100;
 const DEFAULT_TIMEOUT_MARGIN_MS = 10_000;
 
 const RESUME_OPTION_NAMES = ['ttl', 'signal', 'autoRenew', 'minHoldTime', 'maxHoldTime'];
-const OPTION_NAMES = [...RESUME_OPTION_NAMES, 'timeout', 'owner', 'mode', 'permits'];
+const OPTION_NAMES = [...RESUME_OPTION_NAMES, 'timeout', 'maxWaiters', 'owner', 'mode', 'permits'];
 
 /**
  * Checks the arguments of a call, and applies the defaults.
@@ -100,6 +103,8 @@ export function validatedRequest(call: RawAcquireCall, settings: Settings): Acqu
         ttl: Math.min(ttl, maxHoldTime),
         hasExplicitTtl: options.ttl !== undefined,
         timeout: resolveTimeout(options.timeout, method, ttl),
+        maxWaiters: resolveMaxWaiters(call, settings),
+        hasExplicitMaxWaiters: options.maxWaiters !== undefined,
         signal,
         autoRenew,
         minHoldTime: Math.ceil(minHoldTime),
@@ -178,6 +183,16 @@ function resolveTimeout(timeout: number | undefined, method: AcquireMethod, ttl:
     if (timeout === undefined) return method === 'tryAcquire' ? 0 : ttl + DEFAULT_TIMEOUT_MARGIN_MS;
     if (isDuration(timeout)) return timeout;
     throw invalid('timeout', 'a non-negative number of milliseconds, or Infinity', timeout);
+}
+
+function resolveMaxWaiters({ method, options }: RawAcquireCall, settings: Settings): number {
+    if (method === 'campaign') {
+        if (options.maxWaiters === undefined) return Infinity;
+        throw badArgument('maxWaiters', 'is not supported by campaign, which waits indefinitely.');
+    }
+    const { maxWaiters = settings.max_waiters || Infinity } = options;
+    if (maxWaiters === Infinity || (Number.isSafeInteger(maxWaiters) && maxWaiters > 0)) return maxWaiters;
+    throw invalid('maxWaiters', 'a positive integer, or Infinity', maxWaiters);
 }
 
 function resolvePermits({ mode, permits }: AcquireOptions): number {

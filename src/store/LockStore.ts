@@ -51,8 +51,11 @@ export interface LockStore {
     /** Probes the subscription in the background, after a waiter has polled without being notified. */
     checkSubscription(): void;
 
-    /** @param ticket the ticket from an earlier reply, or {@link NEW_TICKET}. Without it, the caller is not queued. */
-    acquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply>;
+    /**
+     * @param ticket the ticket from an earlier reply, or {@link NEW_TICKET}. Without it, the caller is not queued.
+     * @param maxWaiters the caller does not join the queue behind this many waiters. If it is already queued, it stays.
+     */
+    acquire(key: string, holderId: string, ttl: number, ticket?: number, maxWaiters?: number): Promise<AcquireReply>;
 
     /**
      * Returns the fencing token, once, if a release has granted the lock since the waiter's latest poll was refused. Such
@@ -130,6 +133,8 @@ export interface Contended {
     readonly retryIn: number;
     /** The value of the lock key, which may be application data. Undefined if the lock is shared. */
     readonly holderId: string | undefined;
+    /** The caller has not been queued, because it found `maxWaiters` waiters ahead of it. */
+    readonly isQueueFull?: true;
     /** The waiter has Redlock votes that it must give back, and so needs a new holder id. */
     readonly mustRollBack?: true;
 }

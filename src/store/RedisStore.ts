@@ -113,8 +113,8 @@ export class RedisStore implements LockStore {
         this.#connection.checkSubscription();
     }
 
-    acquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply> {
-        const send = (): Promise<AcquireReply> => this.#sendAcquire(key, holderId, ttl, ticket);
+    acquire(key: string, holderId: string, ttl: number, ticket?: number, maxWaiters?: number): Promise<AcquireReply> {
+        const send = (): Promise<AcquireReply> => this.#sendAcquire(key, holderId, ttl, ticket, maxWaiters);
         return this.#sendAndReconcile(key, holderId, send, (reply) => (reply.status === 'granted' ? undefined : reply));
     }
 
@@ -196,13 +196,20 @@ export class RedisStore implements LockStore {
         }
     }
 
-    async #sendAcquire(key: string, holderId: string, ttl: number, ticket?: number): Promise<AcquireReply> {
+    async #sendAcquire(
+        key: string,
+        holderId: string,
+        ttl: number,
+        ticket?: number,
+        maxWaiters = Infinity,
+    ): Promise<AcquireReply> {
         const nonce = ticket === undefined ? undefined : this.#standBy(key, holderId);
         const grace = this.#gracePeriod.grantArguments();
         // The uncontended path sends no more than it needs.
         const keys = ticket === undefined ? this.#keysFor(key).slice(0, 3) : this.#keysFor(key);
         const isPlain = grace.length === 0 && ticket === undefined;
-        const args = isPlain ? [holderId, ttl] : [holderId, ttl, ticket ?? '', nonce ?? '', ...grace];
+        const limit = maxWaiters === Infinity ? '' : maxWaiters;
+        const args = isPlain ? [holderId, ttl] : [holderId, ttl, ticket ?? '', nonce ?? '', limit, ...grace];
         const reply = (await this.#connection.runReplicated(ACQUIRE, keys, args, isSuccess)) as
             number | ContendedReply | GraceReply;
         const mayBeHandedOff = typeof reply !== 'number' && this.#acceptsHandoff();
@@ -213,7 +220,7 @@ export class RedisStore implements LockStore {
         }
         // If the connection dropped while the request was in flight, a restarted server may have granted it.
         if (grace.length === 0 && this.#gracePeriod.mayHaveRestarted)
-            return this.#sendAcquire(key, holderId, ttl, ticket);
+            return this.#sendAcquire(key, holderId, ttl, ticket, maxWaiters);
         return { status: 'granted', fencingToken: reply };
     }
 
@@ -245,8 +252,9 @@ export class RedisStore implements LockStore {
         return scriptKeysFor(lockKey);
     }
 
-    #toContended([, ticket, position, pttl, value]: ContendedReply): Contended {
+    #toContended([status, ticket, position, pttl, value]: ContendedReply): Contended {
         const holderId = exclusiveHolderOf(value);
+        if (status === 'full') return { status: 'contended', ticket, holderId, retryIn: 0, isQueueFull: true };
         // A foreign holder does not notify the first waiter when it releases.
         const isBehindForeignHolder = position === 0 && holderId !== undefined && parseHolderId(holderId) === undefined;
         const expectsNotification = this.#connection.isSubscribed && !isBehindForeignHolder;

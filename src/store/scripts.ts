@@ -222,8 +222,17 @@ end
 /** The server is within its grace period for this many more milliseconds. */
 export type GraceReply = [status: 'grace', remaining: number];
 
-/** `expiresIn` is negative if the key has no expiry. `value` is empty if the key does not exist. */
-export type ContendedReply = [status: 'contended', ticket: number, position: number, expiresIn: number, value: string];
+/**
+ * The status is `full` if the caller has not been queued, because too many waiters are ahead of it. `expiresIn` is
+ * negative if the key has no expiry. `value` is empty if the key does not exist.
+ */
+export type ContendedReply = [
+    status: 'contended' | 'full',
+    ticket: number,
+    position: number,
+    expiresIn: number,
+    value: string,
+];
 
 /**
  * Acquires the lock, or joins or polls its wait queue.
@@ -232,14 +241,15 @@ export type ContendedReply = [status: 'contended', ticket: number, position: num
  * - ARGV[2]: TTL in ms
  * - ARGV[3]: ticket. If it is empty or missing, the caller is not queued
  * - ARGV[4]: nonce. Unless it is empty or missing, the caller accepts a handoff that quotes it, and passes standbyKey
- * - ARGV[5]: (optional) grace period in ms
- * - ARGV[6]: (optional) if present, the grace period is skipped where INFO is not permitted
+ * - ARGV[5]: unless it is empty or missing, the caller does not join the queue behind this many waiters
+ * - ARGV[6]: (optional) grace period in ms
+ * - ARGV[7]: (optional) if present, the grace period is skipped where INFO is not permitted
  *
  * Reply: the fencing token, which is the server time in µs; a {@link ContendedReply}; or a {@link GraceReply}.
  */
 export const ACQUIRE = defineScript(`
 ${GRACE_PERIOD_HELPER}
-local grace = graceRemaining(ARGV[5], ARGV[6])
+local grace = graceRemaining(ARGV[6], ARGV[7])
 if grace > 0 then return { 'grace', grace } end
 
 -- Fast path: an exclusive lock on a free key without waiters.
@@ -252,6 +262,7 @@ ${HELPERS}
 local holderId, ttl, ticket = ARGV[1], tonumber(ARGV[2]), tonumber(ARGV[3] or '')
 local willWait = ticket ~= nil
 local nonce = ARGV[4] ~= '' and ARGV[4]
+local maxWaiters = willWait and tonumber(ARGV[5] or '')
 
 local SWEEP_INTERVAL_MS = ${SWEEP_INTERVAL_MS}
 local SWEEP_LIMIT = 1000
@@ -286,12 +297,17 @@ local function contended()
     return { 'contended', ticket or nowMicros, position, expiresIn, truncatedLockValue() }
 end
 
-local remaining = remainingTtl(holderId)
+-- Reservations sort before the waiters, and are not counted.
+local function waitersAhead()
+    return redis.call('zrank', queueKey, holderId) - redis.call('zrank', queueKey, firstWaiter())
+end
+
+local remaining, isJoining = remainingTtl(holderId), false
 if remaining <= 0 then
     if not willWait and not canGrant(holderId) then return contended() end
     -- Even a caller that will not wait passes through the queue, so that it cannot overtake a live waiter.
     if not willWait or ticket == ${NEW_TICKET} then ticket = nowMicros end
-    redis.call('zrem', queueKey, holderId)
+    isJoining = redis.call('zrem', queueKey, holderId) == 0
     redis.call('zadd', queueKey, ticket, holderId)
     sweepQueueIfDue()
     reserveForNextWaiters(RESERVATION_BATCH, holderId)
@@ -300,7 +316,9 @@ end
 
 if remaining <= 0 then
     local reply = contended()
-    if not willWait then redis.call('zrem', queueKey, holderId) end
+    local isFull = maxWaiters and isJoining and waitersAhead() >= maxWaiters
+    if isFull then reply[1] = 'full' end
+    if isFull or not willWait then redis.call('zrem', queueKey, holderId) end
     return reply
 end
 
@@ -321,7 +339,7 @@ return nowMicros
  * - ARGV[1]: previous holder id
  * - ARGV[2]: new holder id
  * - ARGV[3]: minimum TTL in ms
- * - ARGV[4], ARGV[5]: (optional) grace period, as ARGV[5] and ARGV[6] of {@link ACQUIRE}
+ * - ARGV[4], ARGV[5]: (optional) grace period, as ARGV[6] and ARGV[7] of {@link ACQUIRE}
  *
  * Reply: the new fencing token; 0 if the previous holder does not hold the lock; or a {@link GraceReply}.
  */

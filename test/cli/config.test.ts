@@ -2,7 +2,9 @@ import { join } from 'node:path';
 import { assert } from 'chai';
 import { ROOT } from '../docs/pages';
 import { openLock } from '../support/locks';
+import { waitForWaiters } from '../support/lockState';
 import { RedisServer } from '../support/RedisServer';
+import { WaiterGroup } from '../support/WaiterGroup';
 import { runCli, UNREACHABLE_URI, uriOf, writeConfig } from './Cli';
 import type { CliResult } from './Cli';
 
@@ -38,6 +40,18 @@ suite('redis-lock --config', () => {
         assert.strictEqual(stderr, '');
         assert.match(stdout, new RegExp(`^${key} +0 `, 'm'));
     }
+
+    test('run waits although the queue is longer than options.max_waiters', async () => {
+        const lock = await openLock({ 'connection.uri': uriWithPassword });
+        const waiters = await WaiterGroup.enqueue([lock], 'job', 1);
+        const config = writeConfig(
+            `- { descriptor: "pip-services:lock:redis:default:1.0", connection: { uri: "${uriWithPassword}" }, options: { max_waiters: 1 } }`,
+        );
+        const running = runCli(['run', '--config', config, 'job', '--', 'true']);
+        await waitForWaiters(lock, 'job', 2);
+        await waiters.drain();
+        assert.strictEqual((await running).exitCode, 0);
+    });
 
     test("resolves the file's in-memory discovery and credential store, with placeholders from the environment", async () => {
         const env = { REDIS_SERVICE_HOST: server.host, REDIS_SERVICE_PORT: String(server.port), REDIS_PASS: PASSWORD };

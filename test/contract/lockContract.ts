@@ -64,6 +64,36 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
         waiters.assertFifo();
     });
 
+    test('refuses a call that finds maxWaiters waiters ahead of it, and serves the others in order', async () => {
+        const waiters = await WaiterGroup.enqueue([lock, rival], 'key', 2);
+        const error = await assertRejects(lock.acquire(null, 'key', { ...WAIT, maxWaiters: 2 }), 'LOCK_TIMEOUT');
+        assert.include(error.message, 'maxWaiters is 2');
+        assert.isNull(await rival.tryAcquire(null, 'key', { timeout: Infinity, maxWaiters: 1 }));
+        const admitted = rival.withLock(null, 'key', { ...WAIT, maxWaiters: 3 }, () => waiters.assertFifo());
+        await queued('key', 3);
+        await Promise.all([waiters.drain(), admitted]);
+    });
+
+    test('admits a multi-key call to the full queue of a further key', async () => {
+        const [a, b] = [await lock.acquire(null, 'a'), await lock.acquire(null, 'b')];
+        const ahead = lock.withLock(null, 'b', WAIT, () => undefined);
+        await queued('b', 1);
+        const admitted = rival.acquire(null, ['a', 'b'], { ...WAIT, maxWaiters: 1 });
+        await queued('a', 1);
+        await a.release();
+        await queued('b', 2);
+        await b.release();
+        await Promise.all([ahead, admitted]);
+    });
+
+    test('refuses a multi-key call whose only busy key has maxWaiters waiters, and frees its other keys', async () => {
+        const waiters = await WaiterGroup.enqueue([lock], 'b', 1);
+        const error = await assertRejects(rival.acquire(null, ['a', 'b'], { ...WAIT, maxWaiters: 1 }), 'LOCK_TIMEOUT');
+        assert.include(error.message, 'lock "b", whose queue is full');
+        await waitFor(() => isLocked(lock, 'a'), false);
+        await waiters.drain();
+    });
+
     test('hands over 100 keys concurrently', async () => {
         const keys = Array.from({ length: 100 }, (_, index) => `key:${index}`);
         const leases = await Promise.all(keys.map((key) => lock.acquire(null, key)));

@@ -8,7 +8,7 @@ const CALLERS = 30;
 
 /** Misses the cache from all callers at once. The first load lasts until all the others wait, and then ends as given. */
 async function stampede(endFirstLoad: () => string): Promise<{ loads: number; served: number; modes: string[] }> {
-    const lock = await openLock((await RedisServer.start()).settings);
+    const lock = await openLock({ ...(await RedisServer.start()).settings, 'options.max_waiters': 5 });
     let loads = 0;
     let modes: string[] = [];
     const load = async (): Promise<string> => {

@@ -27,6 +27,7 @@ suite('Telemetry', () => {
             'redis_lock.acquire.exec_errors': 0,
             'redis_lock.acquire.timeout': 0,
             'redis_lock.acquire.aborted': 0,
+            'redis_lock.acquire.queue_full': 0,
             'redis_lock.acquire.waiting': 0,
             'redis_lock.lease.lost': 0,
             'redis_lock.lease.held': 0,

@@ -49,7 +49,9 @@ export async function run(
     const announceWait = (): void => printMessage(`Waiting for lock "${key}". "redis-lock inspect" shows its holder.`);
     const notice = timeout > WAIT_NOTICE_MS ? setTimeout(announceWait, WAIT_NOTICE_MS) : undefined;
     try {
-        return await lock.withLock(null, key, { timeout, ttl, minHoldTime, maxHoldTime, permits, signal }, (lease) => {
+        // A service's options.max_waiters sheds requests, but a job must not be dropped.
+        const terms = { timeout, ttl, minHoldTime, maxHoldTime, permits, signal, maxWaiters: Infinity };
+        return await lock.withLock(null, key, terms, (lease) => {
             clearTimeout(notice);
             isRunning = true;
             // With a listener for SIGTTOU, a message that we write from the background could be retried forever.
