@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { createServer } from 'node:tls';
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
+import { assertAbandonedRequestIsDiscarded, openConnection } from '../support/connections';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
@@ -153,6 +154,18 @@ suite('TLS', () => {
         stream.emit('error', new Error('tlsv13 alert certificate required'));
         assert.doesNotThrow(() => stream.emit('error', new Error('read ECONNRESET')));
     });
+
+    for (const [topology, overrides, serverIndex] of [
+        ['a standalone server', () => ({}), 0],
+        ['a Sentinel-managed primary', () => sentinelSettings, 0],
+        ['a Cluster', () => clusterSettings, 2],
+    ] as const) {
+        test(`a request to ${topology} that was given up never arrives`, async () => {
+            const { connection } = await openConnection({ ...settings, ...overrides() });
+            const server = servers[serverIndex] as RedisServer;
+            await assertAbandonedRequestIsDiscarded(connection, server, () => connection.close());
+        });
+    }
 
     test('open suggests TLS when a plain connection reaches a TLS port', async () => {
         const plain = { 'connection.port': settings['connection.port'] ?? 0, 'options.connect_timeout': 500 };

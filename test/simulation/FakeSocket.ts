@@ -28,6 +28,7 @@ export class FakeSocket extends EventEmitter {
     /** When the client learned that the connection is closed. */
     closedAt = Infinity;
     bytesRead = 0;
+    readonly remotePort = 6379;
     /** Whether all data is silently dropped, in both directions. */
     isBlackholed = false;
     readonly machine: Machine | null;
@@ -85,9 +86,13 @@ export class FakeSocket extends EventEmitter {
         this.#time.after(0, close, this.machine);
     }
 
-    /** Breaks the connection. */
+    resetAndDestroy(): void {
+        this.destroy();
+    }
+
+    /** Breaks the connection. That is not the client's doing, so it bypasses the `destroy` that the client installs. */
     reset(): void {
-        this.destroy(new Error('read ECONNRESET'));
+        FakeSocket.prototype.destroy.call(this, new Error('read ECONNRESET'));
     }
 
     /** Nothing that is sent in this direction from now on arrives before the delay has passed. */

@@ -1,7 +1,8 @@
 /* Translates the events of standalone, Sentinel and Cluster clients into one vocabulary. */
-import { isConnectionClosed, isReplyError, UNEXPLAINED_CLOSE } from '../failures';
+import { isConnectionClosed, UNEXPLAINED_CLOSE } from '../failures';
 import { isClusterClient } from './RedisClient';
 import type { ClusterClient, NodeClient, RedisClient } from './RedisClient';
+import { resetAbandonedSockets } from './socketReset';
 
 /** An error of a connection, and the server that it concerns. */
 export interface Fault {
@@ -51,12 +52,14 @@ function observeNode(node: NodeClient, address: string, events: ClientEvents, is
     let socketError: Error | undefined;
     let wasReady = false;
     ignoreRepeatedSocketErrors(node);
+    resetAbandonedSockets(node);
     node.on('error', (error: Error) => {
         // Later errors on the same socket are consequences of the first.
         socketError ??= error;
         events.onError({ address, error: socketError });
-        // A handshake command was rejected. After a failed SELECT, ioredis would carry on in database 0.
-        if (isReplyError(error)) node.stream?.destroy();
+        // After a failed SELECT, ioredis would carry on in database 0. After a reply that it cannot parse, it would
+        // reject the pending requests while their socket can still deliver them.
+        node.stream?.destroy();
     });
     // ioredis emits no error when it disconnects because of a READONLY reply.
     const { reconnectOnError } = node.options;
