@@ -100,5 +100,7 @@ export function sequenceOf(holderId: string): string {
 
 function encodeTraceId(traceId: string): string {
     // encodeURIComponent throws on an unpaired surrogate, which truncation can produce.
-    return encodeURIComponent(traceId.slice(0, MAX_TRACE_ID_LENGTH).replace(/\p{Surrogate}/gu, '?'));
+    const encoded = encodeURIComponent(traceId.slice(0, MAX_TRACE_ID_LENGTH).replace(/\p{Surrogate}/gu, '?'));
+    // It also leaves these characters, which have a meaning in the shell into which an operator pastes a holder id.
+    return encoded.replace(/[!'()*~]/g, (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`);
 }

@@ -47,6 +47,13 @@ suite('Holder ids', () => {
         assert.isAtMost(Buffer.byteLength(id), MAX_HOLDER_ID_BYTES);
     });
 
+    test('contain no character of a trace id that has a meaning in a shell', () => {
+        const traceId = String.fromCharCode(...Array.from({ length: 128 }, (_, code) => code));
+        const id = create({ traceId });
+        assert.match(id, /;trace=[\w.%-]+$/);
+        assert.strictEqual(parseHolderId(id)?.traceId, traceId);
+    });
+
     test('accept a trace id that is truncated in the middle of a surrogate pair', () => {
         assert.match(parseHolderId(create({ traceId: `x${'🔒'.repeat(1000)}` }))?.traceId ?? '', /^x🔒/);
     });
