@@ -14,7 +14,8 @@
  *     owner                       (optional) the caller's token. It comes last, so it needs no escaping
  *
  * The Lua scripts read the client id and the flags from the part before the first semicolon, which contains no caller
- * input.
+ * input. A later version may add attributes, `;name` or `;name=value`, anywhere between that part and the owner. So
+ * every reader skips those that it does not know.
  */
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
@@ -45,9 +46,14 @@ export const MAX_HOLDER_ID_BYTES = 2048;
 /** Trace ids come from HTTP headers, so their length is not under the application's control. */
 const MAX_TRACE_ID_LENGTH = 128;
 
-/** The numbers are limited to what a client can write. A longer `at` may not be a valid date. */
+/** The numbers are limited to what a client can write. */
 const HOLDER_ID_PATTERN =
-    /^(([\w.-]*):(\d{1,10}):[0-9a-f]{16}):\d+(~)?(?:\+(\d{1,16}))?;at=(\d{1,15})(;resumed)?(?:;trace=([^;]*))?(?:;owner=(.*))?$/s;
+    /^(([\w.-]*):(\d{1,10}):[0-9a-f]{16}):\d+(~)?(?:\+(\d{1,16}))?((?:;(?!owner=)[\w.-]+(?:=[^;]*)?)+)(?:;owner=(.*))?$/s;
+
+/** A longer number may not be a valid date. */
+const AT_ATTRIBUTE = /;at=(\d{1,15})(?:;|$)/;
+const RESUMED_ATTRIBUTE = /;resumed(?:;|$)/;
+const TRACE_ATTRIBUTE = /;trace=([^;]*)/;
 
 let sequence = 0;
 
@@ -71,9 +77,12 @@ export function createHolderId(attributes: HolderAttributes, requestedAt: number
 
 /** Returns undefined if the value is not a holder id. It may then be application data: never display it. */
 export function parseHolderId(value: string): ParsedHolderId | undefined {
-    const match = HOLDER_ID_PATTERN.exec(value);
+    const match = value.length > MAX_HOLDER_ID_BYTES ? null : HOLDER_ID_PATTERN.exec(value);
     if (match === null) return undefined;
-    const [, clientId = '', host = '', pid, undetectable, permits = '1', requestedAt, resumed, traceId, owner] = match;
+    const [, clientId = '', host = '', pid, undetectable, permits = '1', attributes = '', owner] = match;
+    const requestedAt = AT_ATTRIBUTE.exec(attributes)?.[1];
+    if (requestedAt === undefined) return undefined;
+    const traceId = TRACE_ATTRIBUTE.exec(attributes)?.[1];
     return {
         clientId,
         host,
@@ -81,7 +90,7 @@ export function parseHolderId(value: string): ParsedHolderId | undefined {
         permits: Number(permits) || Infinity,
         isLivenessDetectable: undetectable === undefined,
         requestedAt: Number(requestedAt),
-        isResumed: resumed !== undefined,
+        isResumed: RESUMED_ATTRIBUTE.test(attributes),
         traceId: traceId === undefined ? undefined : unescape(traceId),
         owner,
     };

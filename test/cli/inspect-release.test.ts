@@ -52,6 +52,14 @@ suite('redis-lock', () => {
         await waitForWaiters(lock, key, waiters + 1);
     }
 
+    test('lists and releases a lock whose holder id has an attribute of a later version', async () => {
+        await server.client.set('key', `${holderIdOf('web-1', 'request-7')};zone=eu;owner=job`, 'PX', 600_000);
+        const [row] = parseTable((await cli('list')).stdout, 'KEY');
+        assert.include(row, { KEY: 'key', HOST: 'web-1', 'TRACE ID': 'request-7' });
+        await cli('release', 'key', '--holder', 'job');
+        assert.strictEqual(await server.client.exists('key'), 0);
+    });
+
     suite('list', () => {
         test('shows who holds a key, for how long and for which request', async () => {
             await server.client.set('order:1', holderIdOf('web-1', 'request-7'), 'PX', 600_000);

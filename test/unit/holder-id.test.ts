@@ -34,6 +34,23 @@ suite('Holder ids', () => {
         });
     }
 
+    for (const unknown of [
+        ';zone=eu',
+        ';pinned',
+        ';resumed_by=a;traceparent=b;format=1;co-owner=c',
+        ';zone=a:1~+0 b',
+    ]) {
+        test(`are read as without the unknown attributes ${unknown}, wherever those precede the owner`, () => {
+            for (const id of [create(), create({ isResumed: true, traceId: 'abc', owner: 'job' })]) {
+                const positions = [...id.matchAll(/;|(?<!job)$/g)].map(({ index }) => index);
+                for (const index of positions) {
+                    const extended = id.slice(0, index) + unknown + id.slice(index);
+                    assert.deepEqual(parseHolderId(extended), parseHolderId(id), extended);
+                }
+            }
+        });
+    }
+
     test('differ for identical requests', () => {
         assert.notStrictEqual(create(), create());
     });
@@ -67,6 +84,10 @@ suite('Holder ids', () => {
             assert.isUndefined(parseHolderId(value));
         });
     }
+
+    test('are not recognized without the time of the request', () => {
+        assert.isUndefined(parseHolderId('web-1:42:9f86d081884c7d65:17;zone=eu;owner=job;at=1'));
+    });
 
     test('are not recognized in application data, even if it embeds one', () => {
         for (const value of ['', 'c0ffee', 'web-1:42', JSON.stringify({ holder: create() }), `${create()} suffix`]) {
