@@ -8,6 +8,15 @@ export type LockKeys = string | readonly string[];
 /** Appears in the name of every auxiliary Redis key, and therefore in no lock key. */
 export const RESERVED_MARKER = '__redis-lock__';
 
+/** Completes the message about a string for which {@link hasUnpairedSurrogate} is true. */
+export const UNPAIRED_SURROGATE =
+    'must not contain half of a surrogate pair, as cutting a string inside an emoji leaves.';
+
+/** UTF-8 cannot encode such a string. Redis would receive a different one, which other strings share. */
+export function hasUnpairedSurrogate(text: string): boolean {
+    return /\p{Surrogate}/u.test(text);
+}
+
 /** @throws BadRequestException `BAD_ARGUMENT` */
 export function validateKey(context: LockContext, key: string, argumentName = 'key'): void {
     if (typeof key !== 'string' || key === '') {
@@ -17,6 +26,7 @@ export function validateKey(context: LockContext, key: string, argumentName = 'k
     if (key.includes(RESERVED_MARKER)) {
         throw badArgument(argumentName, `${JSON.stringify(key)} must not contain the reserved "${RESERVED_MARKER}".`);
     }
+    if (hasUnpairedSurrogate(key)) throw badArgument(argumentName, `${JSON.stringify(key)} ${UNPAIRED_SURROGATE}`);
 }
 
 /**

@@ -3,6 +3,7 @@ import type { IContext, IReferences } from 'pip-services4-components-node';
 import { asContext } from '../context';
 import type { LockContext } from '../context';
 import { badOption } from '../errors';
+import { hasUnpairedSurrogate, UNPAIRED_SURROGATE } from '../keys';
 import {
     hasConnections,
     resolveCredentials,
@@ -90,6 +91,8 @@ export class ConnectionFactory {
         }
         // Without the client's prefix, the lock would not exclude the application's other locks on that client.
         const clientPrefix = keyPrefixOf(original);
+        if (hasUnpairedSurrogate(clientPrefix))
+            throw badOption('keyPrefix', `of the ioredis client ${UNPAIRED_SURROGATE}`);
         const key_prefix = readSettings(this.#config).key_prefix || clientPrefix;
         if (!key_prefix.startsWith(clientPrefix)) {
             const text = `contradicts the keyPrefix "${clientPrefix}" of the ioredis client. Remove it, or begin it with that.`;

@@ -58,8 +58,8 @@ export interface AcquireOptions {
     readonly maxHoldTime?: number | undefined;
 
     /**
-     * A unique token of 1 to 100 characters, without line breaks. Another process can pass it to `resume` or
-     * `forceRelease`. It does not make a call reentrant.
+     * A unique token of 1 to 100 characters, without line breaks or half of a surrogate pair. Another process can pass
+     * it to `resume` or `forceRelease`. It does not make a call reentrant.
      */
     readonly owner?: string | undefined;
 

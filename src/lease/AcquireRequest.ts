@@ -3,7 +3,7 @@ import type { Settings } from '../config/settings';
 import { omittedContextHint, validateContext } from '../context';
 import type { LockContext } from '../context';
 import { badArgument, formatValue } from '../errors';
-import { normalizeKeys, validateKey } from '../keys';
+import { hasUnpairedSurrogate, normalizeKeys, UNPAIRED_SURROGATE, validateKey } from '../keys';
 import type { LockKeys } from '../keys';
 import type { AcquireOptions } from './AcquireOptions';
 
@@ -125,8 +125,13 @@ export function validateTtl(ttl: number, gracePeriod: number): void {
 
 /** The value is not repeated in the error, because it unlocks a key. */
 function validateOwner(owner: string, hint: string): void {
-    if (typeof owner === 'string' && owner !== '' && owner.length <= MAX_OWNER_LENGTH && !/[\r\n]/.test(owner)) return;
-    throw badArgument('owner', `must be a string of 1 to ${MAX_OWNER_LENGTH} characters, without line breaks.${hint}`);
+    if (typeof owner !== 'string' || owner === '' || owner.length > MAX_OWNER_LENGTH || /[\r\n]/.test(owner)) {
+        throw badArgument(
+            'owner',
+            `must be a string of 1 to ${MAX_OWNER_LENGTH} characters, without line breaks.${hint}`,
+        );
+    }
+    if (hasUnpairedSurrogate(owner)) throw badArgument('owner', UNPAIRED_SURROGATE);
 }
 
 function validateForRedlock(isResumption: boolean, permits: number): void {

@@ -1,6 +1,7 @@
 /* Operations on locks that any process may hold. */
 import { isKeyUnreadable } from '../connect/failures';
 import { badArgument } from '../errors';
+import { hasUnpairedSurrogate, UNPAIRED_SURROGATE } from '../keys';
 import { parseHolderId } from '../store/holderId';
 import { forcedRelease } from '../store/LockStore';
 import type { LockStore } from '../store/LockStore';
@@ -47,6 +48,7 @@ function readSelector(holder: HolderSelector): [name: string, value: string] {
     if (entries.length !== 1 || !SELECTOR_NAMES.includes(name) || typeof value !== 'string' || value === '') {
         throw badArgument('holder', 'must be { holderId }, { owner } or { foreignValue }, with a non-empty string.');
     }
+    if (hasUnpairedSurrogate(value)) throw badArgument(name, UNPAIRED_SURROGATE);
     if (name === 'holderId' && parseHolderId(value) === undefined) {
         throw badArgument('holderId', 'must be the holderId of a lease, or of a holder from inspect or list.');
     }

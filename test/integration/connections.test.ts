@@ -166,6 +166,11 @@ suite('Connections', () => {
             assert.match(error.message, /^options\.key_prefix .*"prod:"/);
         });
 
+        test('open rejects a keyPrefix with half a surrogate pair', async () => {
+            const client = new Redis(redis.port, { keyPrefix: 'prod\ud83d', lazyConnect: true });
+            assert.match((await assertRejects(openLock({}, client), 'BAD_OPTION')).message, /^keyPrefix .*surrogate/);
+        });
+
         test('configured connections win over a referenced client', async () => {
             const client = new Redis(redis.port, { db: 3, lazyConnect: true });
             const lock = await openWithReferences(redis.settings, CLIENT, client);

@@ -21,6 +21,7 @@ const INVALID_OPTIONS: readonly [description: string, options: unknown, message:
     ['a signal that is not an AbortSignal', { signal: true }, /signal.*AbortSignal/],
     ['null as signal', { signal: null }, /signal.*AbortSignal/],
     ['an owner with a line break', { owner: 'a\nb' }, /owner/],
+    ['an owner that ends in half a surrogate pair', { owner: 'job 🔒'.slice(0, -1) }, /owner/],
     ['a number instead of the options', 5000, /options/],
     ['a misspelled option', { timout: 5 }, /timout/],
 ];
@@ -94,6 +95,7 @@ suite('Argument validation', () => {
             ['a plain object as the context', { traceId: 'x' }, 'key', /context.*(IContext|get\b)/],
             ['a number as the context', 42, 'key', /context/],
             ['an empty key', null, '', /key/],
+            ['a key with half a surrogate pair', null, '🔒 key'.slice(1), /^key .*surrogate/],
             ['a key that contains the reserved marker', null, 'a:__redis-lock__:queue', /__redis-lock__/],
         ] as const) {
             test(description, async () => {
@@ -123,6 +125,13 @@ suite('Argument validation', () => {
             () => lock.forceRelease(null, 'held', { holderId: 'job' }),
             /^holderId/,
         ],
+        ['half a surrogate pair in resume', () => lock.resume(null, 'held', '\ud83d'), /^owner .*surrogate/],
+        ['half a surrogate pair in list', () => lock.list(null, '\ud83d*'), /^pattern .*surrogate/],
+        [
+            'half a surrogate pair in forceRelease',
+            () => lock.forceRelease(null, 'held', { owner: '\ud83d' }),
+            /^owner .*surrogate/,
+        ],
         ['resume without an owner', () => lock.resume(null, 'held', ''), /owner/],
         ['resume in shared mode', () => lock.resume(null, 'held', 'job-1', { mode: 'shared' } as object), /mode/],
         ['resume with permits', () => lock.resume(null, 'held', 'job-1', { permits: 2 } as object), /permits/],
@@ -151,6 +160,12 @@ suite('Argument validation', () => {
                 assert.include(message, 'is the first argument');
             });
         }
+    });
+
+    test('accepts whole surrogate pairs in keys, owners and prefixes', async () => {
+        const prefixed = await openLock({ 'options.key_prefix': '🔒' }, new MemoryStore());
+        await prefixed.acquire(null, '🔑', { owner: '🙂' });
+        assert.isNotNull(await prefixed.resume(null, '🔑', '🙂'));
     });
 
     test('a number as the key is reported without blaming the context', () =>
