@@ -267,6 +267,34 @@ suite('Lifecycle', () => {
             assert.isEmpty(await redis.client.keys('*'));
         });
 
+        for (const [description, run] of Object.entries<
+            (lock: RedisLock, callback: (lease: Lease) => Promise<void>) => Promise<void>
+        >({
+            withLock: (lock, callback) => lock.withLock(null, 'key', { autoRenew: false }, callback),
+            campaign: (lock, callback) => lock.campaign(null, 'key', { autoRenew: false }, callback).done,
+            'a nested withLock': async (lock, callback) => {
+                const outer = await lock.acquire(null, 'key', { autoRenew: false });
+                await Promise.all([lock.withLock(outer, 'key', { autoRenew: false }, callback), outer.release()]);
+            },
+        })) {
+            test(`signals the callback of ${description} with autoRenew: false, and waits for it`, async () => {
+                const lock = await open(NO_TIMEOUTS);
+                const started = new Gate();
+                let reason: unknown;
+                const running = run(lock, async (lease) => {
+                    started.open();
+                    await waitFor(() => lease.signal.aborted);
+                    await lock.withLock(lease, 'next', () => undefined);
+                    reason = lease.signal.reason;
+                });
+                await started.opened;
+                await lock.close(null);
+                assert.propertyVal(reason, 'code', 'CLOSED');
+                assert.isEmpty(await redis.client.keys('*'));
+                await running;
+            });
+        }
+
         test('waits for a callback no longer than command_timeout, and keeps its lock until it ends', async () => {
             const lock = await open({ 'options.command_timeout': 200 });
             await redis.client.set('busy', 'another client');
