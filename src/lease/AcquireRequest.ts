@@ -72,18 +72,27 @@ const RESUME_OPTION_NAMES = ['ttl', 'signal', 'autoRenew', 'minHoldTime', 'maxHo
 const OPTION_NAMES = [...RESUME_OPTION_NAMES, 'timeout', 'maxWaiters', 'owner', 'mode', 'permits'];
 
 /**
- * Checks the arguments of a call, and applies the defaults.
+ * Checks the context and the keys of a call, and returns the distinct keys.
  *
+ * @throws BadRequestException `BAD_ARGUMENT`, naming the argument
+ */
+export function validatedKeys({ method, context, keys }: RawAcquireCall): readonly string[] {
+    validateContext(context);
+    const takesOneKey = LEASE_KINDS[method] === 'toolkit' || method === 'resume';
+    if (takesOneKey) validateKey(context, keys as string);
+    return normalizeKeys(context, keys);
+}
+
+/**
+ * Checks the other arguments of a call, and applies the defaults.
+ *
+ * @param keys the result of {@link validatedKeys}
  * @throws BadRequestException `BAD_ARGUMENT`, naming the argument or option
  */
-export function validatedRequest(call: RawAcquireCall, settings: Settings): AcquireRequest {
+export function validatedRequest(call: RawAcquireCall, keys: readonly string[], settings: Settings): AcquireRequest {
     const { method, context, options } = call;
-    validateContext(context);
     const kind = LEASE_KINDS[method];
     const isResumption = method === 'resume';
-    const takesOneKey = kind === 'toolkit' || isResumption;
-    if (takesOneKey) validateKey(context, call.keys as string);
-    const keys = normalizeKeys(context, call.keys);
     validateOptionNames(options, method);
     const { ttl = settings.ttl, signal, autoRenew = true, minHoldTime = 0 } = options;
     const owner = isResumption ? (call.owner ?? '') : options.owner;

@@ -105,6 +105,26 @@ suite('maxHoldTime', () => {
             await lock.withLock(term, 'key', () => assertExpiresWithin(10 * MINUTE));
         });
 
+        for (const [description, extend] of [
+            ['ttl', (outer: Lease) => lock.acquire(outer, 'key', { ttl: 20 * MINUTE })],
+            ['minHoldTime', (outer: Lease) => lock.acquire(outer, 'key', { minHoldTime: 20 * MINUTE })],
+            ['acquireLock', (outer: Lease) => lock.acquireLock(outer, 'key', 20 * MINUTE)],
+        ] as const) {
+            test(`does not limit a nested ${description} in a lock that has no limit`, async () => {
+                await extend(await lock.acquire(null, 'key', { ttl: MINUTE, maxHoldTime: Infinity }));
+                await assertExpiresWithin(20 * MINUTE);
+                assert.isEmpty(recorder.warnings);
+            });
+        }
+
+        test('limits a nested call through the enclosing lock, or if it takes another key', async () => {
+            await lock.withLock(null, 'key', (outer) =>
+                lock.withLock(outer, 'key', { ttl: 20 * MINUTE }, () => assertExpiresWithin(MINUTE)),
+            );
+            await lock.acquire(await lock.acquire(null, 'other', { maxHoldTime: Infinity }), 'key');
+            await assertExpiresWithin(MINUTE);
+        });
+
         test('must not be below the minimum TTL', () => {
             assert.throws(() => createLock({ 'options.max_hold_time': 99 }), /^options\.max_hold_time/);
         });
