@@ -16,11 +16,11 @@ export function logTimeout(telemetry: Telemetry, { context }: AcquireRequest, { 
     telemetry.log('info', context, message, formatKeys([key]), holder.host, holder.pid, age);
 }
 
-/** Tells how the holder that caused a timeout is related to the caller, whose RedisLock has `clientId`. */
+/** Tells how the holder that caused a timeout is related to the caller, whose RedisLock has used `clientIds`. */
 export function classifyHolder(
     { context }: AcquireRequest,
     { holderId }: ContendedKey,
-    clientId: string,
+    clientIds: readonly string[],
 ): TimeoutHolder {
     if (holderId === undefined) return 'unknown';
     const holder = parseHolderId(holderId);
@@ -28,5 +28,5 @@ export function classifyHolder(
     // Requests of one process contend routinely, so a different trace id rules out a self-deadlock.
     const traceId = traceIdOf(context);
     const mayBeSameRequest = traceId === undefined || holder.traceId === undefined || traceId === holder.traceId;
-    return holder.clientId === clientId && mayBeSameRequest ? 'maybe-caller' : 'other';
+    return clientIds.includes(holder.clientId) && mayBeSameRequest ? 'maybe-caller' : 'other';
 }

@@ -4,7 +4,7 @@
  *
  *     web-1:42:9f86d081884c7d65:17~+3;at=1767225600000;resumed;trace=4bf92f35;owner=job 7
  *
- *     web-1:42:9f86d081884c7d65   client id: host, pid and a random number per RedisLock instance
+ *     web-1:42:9f86d081884c7d65   client id: host, pid and a random number per session
  *     17                          sequence number
  *     ~                           (optional) PUBLISH cannot tell whether this client is alive
  *     +3                          (optional) a semaphore with 3 permits; +0 is a shared lock
@@ -17,9 +17,10 @@
  * input. A later version may add attributes, `;name` or `;name=value`, anywhere between that part and the owner. So
  * every reader skips those that it does not know.
  */
-import { randomBytes } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { unescape } from 'node:querystring';
+import { monotonicNow, wallClockNow } from '../time';
 
 /** What a holder id says about an acquisition. */
 export interface HolderAttributes {
@@ -57,8 +58,15 @@ const TRACE_ATTRIBUTE = /;trace=([^;]*)/;
 
 let sequence = 0;
 
+/**
+ * Two clients with one id would create equal holder ids, and Redis would take the request of one for a repetition of
+ * the other's, and grant it. Processes that are restored from one VM snapshot share their host, their pid and the state
+ * of the random generator. So the id is drawn only when a session opens, and includes the clocks, of which the monotonic
+ * one has a resolution below a microsecond.
+ */
 export function createClientId(): string {
-    return `${hostname().replace(/[^\w.-]/g, '_')}:${process.pid}:${randomBytes(8).toString('hex')}`;
+    const hash = createHash('sha256').update(randomBytes(16)).update(`${monotonicNow()} ${wallClockNow()}`);
+    return `${hostname().replace(/[^\w.-]/g, '_')}:${process.pid}:${hash.digest('hex').slice(0, 16)}`;
 }
 
 /** @param requestedAt milliseconds since the epoch */
