@@ -4,11 +4,12 @@ import { join } from 'node:path';
 import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import { Descriptor, References } from 'pip-services4-components-node';
+import { isLockError } from '../../src';
 import type { Lease, RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { blockEventLoop, Gate } from '../support/eventLoop';
-import { createLock, openLock } from '../support/locks';
+import { createLock, openLock, toConfig } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { waitForWaiters } from '../support/lockState';
 import { RedisServer } from '../support/RedisServer';
@@ -144,6 +145,70 @@ suite('Lifecycle', () => {
             await assertRejects(lock.acquire(null, 'key', { signal: AbortSignal.timeout(100) }), 'LOCK_ABORTED');
             redis.resume();
             assert.isTrue((await lock.acquire(null, 'key')).isHeld());
+        });
+    });
+
+    suite('configure', () => {
+        const configure = (lock: RedisLock): void =>
+            lock.configure(toConfig({ ...redis.settings, 'options.key_prefix': 'new:', 'options.ttl': 600_000 }));
+
+        function assertRefused(lock: RedisLock): void {
+            assert.isTrue(
+                isLockError(
+                    assert.throws(() => configure(lock), /close\(\) first/),
+                    'BAD_OPTION',
+                ),
+            );
+        }
+
+        async function assertApplies(lock: RedisLock): Promise<void> {
+            configure(lock);
+            await lock.open(null);
+            await lock.acquire(null, 'key');
+            assert.isAbove(await redis.client.pttl('new:key'), 300_000);
+        }
+
+        test('is refused while the client is opening or open, and changes nothing', async () => {
+            const lock = createLock({ ...redis.settings, 'options.ttl': TTL_MS });
+            const opening = lock.open(null);
+            assertRefused(lock);
+            await opening;
+            assertRefused(lock);
+            assert.strictEqual((await lock.acquire(null, 'key')).ttl, TTL_MS);
+        });
+
+        test('is refused until close has finished', async () => {
+            const lock = await open();
+            const closing = lock.close(null);
+            assertRefused(lock);
+            await closing;
+            await assertApplies(lock);
+        });
+
+        test('is allowed in a container until the first call opens the client', async () => {
+            const lock = createInContainer();
+            configure(lock);
+            const acquiring = lock.acquire(null, 'key');
+            assertRefused(lock);
+            await acquiring;
+            assert.deepEqual(await redis.client.keys('*'), ['new:key']);
+        });
+
+        test('is allowed after a failed open', async () => {
+            const lock = createLock({});
+            await assertRejects(lock.open(null), 'NO_CONNECTION');
+            await assertApplies(lock);
+        });
+
+        test('is refused between the attempts of a candidate to open the client', async () => {
+            const discovery = { resolveAll: () => Promise.reject(new Error('unavailable')) };
+            const lock = createLock({ 'connection.discovery_key': 'redis' });
+            lock.setReferences(References.fromTuples(new Descriptor('a', 'discovery', 'b', 'c', '1.0'), discovery));
+            lock.campaign(null, 'leader', () => undefined);
+            await assertRejects(lock.open(null), 'CONNECTION_FAILED');
+            assertRefused(lock);
+            await lock.close(null);
+            await assertApplies(lock);
         });
     });
 
