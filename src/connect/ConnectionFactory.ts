@@ -10,7 +10,14 @@ import {
     resolveEndpoints,
     validateConnectionConfig,
 } from '../config/connectionConfig';
-import { createDriver, createDriverLike, keyPrefixOf, topologyOf, validateClient } from './ioredis/createDriver';
+import {
+    copyClient,
+    createDriver,
+    createDriverLike,
+    keyPrefixOf,
+    topologyOf,
+    validateClient,
+} from './ioredis/createDriver';
 import type { IoredisClient, Refresh } from './ioredis/createDriver';
 import type { Driver } from './ioredis/Driver';
 import { RedisConnection } from './RedisConnection';
@@ -35,6 +42,8 @@ export class ConnectionFactory {
     #config = new ConfigParams();
     #settings = readSettings(this.#config);
     #references: IReferences | undefined;
+    /** An unconnected copy of the application's client, as it was at the first {@link resolve}. */
+    #clientCopy: IoredisClient | undefined;
 
     /**
      * @param client an ioredis client whose address and credentials to use
@@ -54,23 +63,41 @@ export class ConnectionFactory {
     configure(config: ConfigParams): void {
         validateConnectionConfig(config);
         this.#settings = readSettings(config);
-        this.#config = config;
+        // The caller may go on to change its object.
+        this.#config = ConfigParams.fromTuples(...config.getKeys().flatMap((name) => [name, config.get(name)]));
     }
 
     setReferences(references: IReferences): void {
         this.#references = references;
     }
 
+    /** Returns a factory that later calls of `configure` and `setReferences` do not affect. */
+    snapshot(): ConnectionFactory {
+        const factory = new ConnectionFactory(this.#client);
+        factory.#config = this.#config;
+        factory.#settings = this.#settings;
+        factory.#references = this.#references;
+        return factory;
+    }
+
     /**
-     * Creates connections that are not open yet: one for each Redlock node, otherwise exactly one.
+     * Creates connections that are not open yet: one for each Redlock node, otherwise exactly one. Later calls are not
+     * affected by what the application does with its client meanwhile.
      *
      * @throws ConfigException `NO_CONNECTION`, `NO_CREDENTIAL` or `BAD_OPTION`, or the error of a discovery service or
      * credential store
      */
     async resolve(context: LockContext): Promise<RedisConnection[]> {
-        const original = this.#client ?? this.#referencedClient();
-        const drivers = original ? [this.#createDriverLike(original)] : await this.#createDrivers(asContext(context));
+        const client = (this.#clientCopy ??= this.#copyClient());
+        const drivers = client ? [this.#createDriverLike(client)] : await this.#createDrivers(asContext(context));
         return drivers.map((driver) => new RedisConnection(driver, this.#settings));
+    }
+
+    #copyClient(): IoredisClient | undefined {
+        const original = this.#client ?? this.#referencedClient();
+        if (original === undefined) return undefined;
+        validateClient(original);
+        return copyClient(original);
     }
 
     #referencedClient(): IoredisClient | undefined {
@@ -79,7 +106,6 @@ export class ConnectionFactory {
     }
 
     #createDriverLike(original: IoredisClient): Driver {
-        validateClient(original);
         if (this.#settings.topology === 'redlock') {
             throw badOption('options.topology', 'redlock needs at least 3 connections, not an ioredis client.');
         }

@@ -171,6 +171,15 @@ suite('Connections', () => {
             assert.match((await assertRejects(openLock({}, client), 'BAD_OPTION')).message, /^keyPrefix .*surrogate/);
         });
 
+        test('a lease is released through the client of its grant after the references have changed', async () => {
+            const [first, second] = [0, 1].map((db) => new Redis(redis.port, { db, lazyConnect: true }));
+            const lock = await openWithReferences({}, CLIENT, first);
+            const lease = await lock.acquire(null, 'key', { autoRenew: false });
+            await lock.close(null);
+            lock.setReferences(References.fromTuples(CLIENT, second));
+            assert.isTrue(await lease.release());
+        });
+
         test('configured connections win over a referenced client', async () => {
             const client = new Redis(redis.port, { db: 3, lazyConnect: true });
             const lock = await openWithReferences(redis.settings, CLIENT, client);

@@ -479,6 +479,36 @@ suite('Lifecycle', () => {
             assert.isTrue(await lease.release());
         });
 
+        for (const [change, settings] of Object.entries({
+            prefix: { 'options.key_prefix': 'new:' },
+            database: { 'options.db_num': 1 },
+            server: { 'connection.port': 1 },
+            password: { 'credential.username': 'nobody', 'credential.password': 'wrong' },
+        })) {
+            test(`locks are released with the settings of their grant after a change of the ${change}`, async () => {
+                const config = toConfig(redis.settings);
+                const lock = createLock({});
+                lock.configure(config);
+                await lock.open(null);
+                const lease = await lock.acquire(null, 'lease', { autoRenew: false });
+                await lock.acquireLock('handler', 'hold', TTL_MS, TTL_MS);
+                await lock.close(null);
+                for (const [name, value] of Object.entries(settings)) config.put(name, value);
+                lock.configure(config);
+                await lock.releaseLock('handler', 'hold');
+                assert.isTrue(await lease.release());
+                assert.isEmpty(await redis.client.keys('*'));
+            });
+        }
+
+        test('a reentrant call is checked against the settings of its grant', async () => {
+            const lock = await open();
+            const outer = await lock.acquire(null, 'key', { ttl: 600_000, autoRenew: false });
+            await lock.close(null);
+            lock.configure(toConfig({ ...redis.settings, 'options.ttl': 1000, 'options.grace_period': 1000 }));
+            assert.strictEqual((await lock.acquire(outer, 'key', { ttl: TTL_MS, autoRenew: false })).ttl, TTL_MS);
+        });
+
         test('concurrent releaseLock calls share one temporary connection', async () => {
             const lock = await open();
             const keys = Array.from({ length: 100 }, (_, index) => `key:${index}`);

@@ -83,6 +83,13 @@ export function createDriver(
     return new Driver(client, describeDeployment(endpoints, name), optionsRefresher(client, settings, refresh));
 }
 
+/** Returns a client with the current settings of an application's client. It does not connect. */
+export function copyClient(original: IoredisClient): IoredisClient {
+    const duplicate = original.duplicate.bind(original) as (...overrides: object[]) => IoredisClient;
+    if ('nodes' in original) return duplicate([], { lazyConnect: true });
+    return duplicate({ lazyConnect: true });
+}
+
 /** Creates a driver with the address and credentials of an application's client, which stays untouched. */
 export function createDriverLike(original: IoredisClient, settings: Settings): Driver {
     const duplicate = original.duplicate.bind(original) as (...overrides: object[]) => RedisClient;
