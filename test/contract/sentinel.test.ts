@@ -1,7 +1,9 @@
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
+import { Redis as Redis5 } from 'ioredis5';
 import type { RedisLock } from '../../src';
 import { openConnection } from '../support/connections';
+import { afterTest } from '../support/hooks';
 import { connectionSettings, openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
@@ -59,6 +61,19 @@ suite('Sentinel', () => {
     clientContract(() => [], {
         'its Sentinel client': () => new Redis({ sentinels: [...group.sentinels], name: 'locks' }),
     });
+
+    for (const [version, createClient] of [
+        [6, (options: object) => new Redis(options)],
+        [5, (options: object) => new Redis5(options)],
+    ] as const) {
+        test(`locks in the database that a Sentinel client of ioredis ${version} has selected`, async () => {
+            const client = createClient({ sentinels: [...group.sentinels], name: 'locks' });
+            afterTest(() => client.disconnect());
+            await client.select(5);
+            const { holderId } = await (await openLock({}, client)).acquire(null, 'key');
+            assert.strictEqual(await client.get('key'), holderId);
+        });
+    }
 
     suite('when the primary fails', () => {
         let primary: RedisServer;

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,6 +9,7 @@ import { Context, Descriptor, References } from 'pip-services4-components-node';
 import { ConnectionParams, CredentialParams, MemoryCredentialStore, MemoryDiscovery } from 'pip-services4-config-node';
 import { RedisLock } from '../../src';
 import { WaiterGroup } from '../support/WaiterGroup';
+import { afterTest } from '../support/hooks';
 import { toConfig, createLock, openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
@@ -191,6 +193,54 @@ suite('Connections', () => {
             ['ioredis 6', (options: object) => new Redis(options)],
             ['ioredis 5', (options: object) => new Redis5(options)],
         ] as const) {
+            suite(`after select on an ${version} client`, () => {
+                let client: Redis | Redis5;
+
+                setup(async () => {
+                    client = createClient({ port: redis.port, db: 3, retryStrategy: () => 1 });
+                    afterTest(() => client.disconnect());
+                    await client.select(5);
+                });
+
+                async function assertLocksIn(db: number, lock: RedisLock): Promise<void> {
+                    const { holderId } = await lock.acquire(null, 'key');
+                    await redis.client.select(db);
+                    assert.strictEqual(await redis.client.get('key'), holderId);
+                }
+
+                test('locks in the database that is selected at open', async () => {
+                    const lock = createLock({}, client);
+                    await client.select(0);
+                    await lock.open(null);
+                    await assertLocksIn(0, lock);
+                });
+
+                test('locks in that database if the client is a reference', async () => {
+                    await assertLocksIn(5, await openWithReferences({}, CLIENT, client));
+                });
+
+                test('locks in that database if the client is reconnecting', async () => {
+                    const opening = once(client, 'connecting').then(() => openLock({}, client));
+                    client.disconnect(true);
+                    await assertLocksIn(5, await opening);
+                });
+
+                test('follows a later select only at the next open, and not for the leases that it has', async () => {
+                    const lock = await openLock({}, client);
+                    await client.select(6);
+                    const lease = await lock.acquire(null, 'key', { autoRenew: false });
+                    await lock.close(null);
+                    await lock.open(null);
+                    await assertLocksIn(6, lock);
+                    assert.isTrue(await lease.release());
+                });
+
+                test('open fails if the client does not reveal its database', async () => {
+                    const withoutCondition: unknown = Object.create(client, { condition: { value: undefined } });
+                    assert.match((await assertRejects(openLock({}, withoutCondition as Redis))).message, /ioredis/);
+                });
+            });
+
             for (const [source, open] of [
                 ['constructor argument', (client: Redis | Redis5) => openLock({}, client)],
                 ['reference', (client: Redis | Redis5) => openWithReferences({}, CLIENT, client)],

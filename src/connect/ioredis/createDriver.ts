@@ -87,7 +87,23 @@ export function createDriver(
 export function copyClient(original: IoredisClient): IoredisClient {
     const duplicate = original.duplicate.bind(original) as (...overrides: object[]) => IoredisClient;
     if ('nodes' in original) return duplicate([], { lazyConnect: true });
-    return duplicate({ lazyConnect: true });
+    return duplicate({ lazyConnect: true, db: currentDatabaseOf(original) });
+}
+
+/** `select` changes the database of a client, but not its options. Locks in another database would not exclude its own. */
+function currentDatabaseOf(client: IoredisClient): number | undefined {
+    // While ioredis 5 reconnects, only `prevCondition` has the database to which it will return.
+    const { condition, prevCondition } = client as Partial<
+        Record<'condition' | 'prevCondition', { select?: number } | null>
+    >;
+    const selected = (prevCondition ?? condition)?.select;
+    if (selected === undefined && client.status === 'ready') {
+        throw badArgument(
+            'client',
+            'does not reveal its database in this version of ioredis. Configure a connection instead.',
+        );
+    }
+    return selected ?? (client.options as RedisOptions).db;
 }
 
 /** Creates a driver with the address and credentials of an application's client, which stays untouched. */
