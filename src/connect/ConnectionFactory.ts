@@ -39,6 +39,8 @@ const CLIENT_SECTIONS = ['credential', 'credentials', 'sentinel_credential', 'se
  */
 export class ConnectionFactory {
     readonly #client: IoredisClient | undefined;
+    /** Outlives the sessions, so that a release after `close` does not take a failover for a wrong topology. */
+    #openedDeployments = new Set<string>();
     #config = new ConfigParams();
     #settings = readSettings(this.#config);
     #references: IReferences | undefined;
@@ -77,6 +79,7 @@ export class ConnectionFactory {
         factory.#config = this.#config;
         factory.#settings = this.#settings;
         factory.#references = this.#references;
+        factory.#openedDeployments = this.#openedDeployments;
         return factory;
     }
 
@@ -90,7 +93,7 @@ export class ConnectionFactory {
     async resolve(context: LockContext): Promise<RedisConnection[]> {
         const client = (this.#clientCopy ??= this.#copyClient());
         const drivers = client ? [this.#createDriverLike(client)] : await this.#createDrivers(asContext(context));
-        return drivers.map((driver) => new RedisConnection(driver, this.#settings));
+        return drivers.map((driver) => new RedisConnection(driver, this.#settings, this.#openedDeployments));
     }
 
     #copyClient(): IoredisClient | undefined {

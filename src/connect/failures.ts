@@ -14,6 +14,12 @@ export type FailureKind =
     /** Resending immediately would not help. */
     | 'final';
 
+/**
+ * How far a connection has come, which rules out some explanations of a failure. While `reopening`, an earlier
+ * connection has already opened with the same address and topology.
+ */
+export type ConnectionPhase = 'opening' | 'reopening' | 'open';
+
 /** The cause that is reported when a connection ends without an error. */
 export const UNEXPLAINED_CLOSE = 'the connection was closed';
 
@@ -37,6 +43,9 @@ const UNAVAILABLE =
 
 /** Replies that precede the execution of a script. Any other error can interrupt one that has already written. */
 const UNEXECUTED = /^(LOADING|MASTERDOWN|CLUSTERDOWN|BUSY|NOSCRIPT|NOAUTH)|READONLY/;
+
+/** A Cluster node refers to another. Only a Cluster client follows that, but a proxy can pass it on during a failover. */
+const REDIRECTION = /^(MOVED|ASK) /;
 
 const BAD_CREDENTIALS = /NOAUTH|WRONGPASS|invalid password/;
 const MISSING_PERMISSION = /NOPERM|ACL failure|can't (run|access|publish)/;
@@ -126,23 +135,23 @@ export function isReplyError(error: unknown): boolean {
     return isNativeError(error) && error.name === 'ReplyError';
 }
 
-/**
- * Converts an error of ioredis into a lock error that names the address, the cause and a remedy.
- *
- * @param phase `open` if the configuration has already worked once, which rules out some explanations
- */
-export function classifyFailure(error: unknown, address: string, phase: 'opening' | 'open'): LockError {
+/** Converts an error of ioredis into a lock error that names the address, the cause and a remedy. */
+export function classifyFailure(error: unknown, address: string, phase: ConnectionPhase): LockError {
     const reason = describe(error);
     // Credentials that used to work have been rotated, and the next connection attempt looks them up again.
     const isRotation = phase === 'open' && BAD_CREDENTIALS.test(reason);
+    // The topology has proved right, so a redirection ends with the failover or the migration that causes it.
+    const isRerouting = phase !== 'opening' && REDIRECTION.test(reason);
+    const isOutage = isRotation || isRerouting;
     const isPermanent = isProgrammingError(error) || PERMANENT.some((pattern) => pattern.test(reason));
-    const isTransient = isRotation || !isPermanent;
-    const isRefusal = isReplyError(error) && !isRotation && !UNAVAILABLE.test(reason) && !BACKEND_LOST.test(reason);
+    const isTransient = isOutage || !isPermanent;
+    const isRefusal = isReplyError(error) && !isOutage && !UNAVAILABLE.test(reason) && !BACKEND_LOST.test(reason);
 
     let hint = HINTS.find(([pattern]) => pattern.test(reason))?.[1];
-    if (phase === 'opening' && POSSIBLE_TLS_MISMATCH.test(reason)) hint ??= TLS_HINT;
+    if (isRerouting) hint = 'if this outlasts a failover, see options.topology';
+    if (phase !== 'open' && POSSIBLE_TLS_MISMATCH.test(reason)) hint ??= TLS_HINT;
     // The client's own connect timeout also covers a TLS handshake that is never answered.
-    if (phase === 'opening' && reason.includes('ETIMEDOUT')) hint = `${hint}, and ${TLS_HINT}`;
+    if (phase !== 'open' && reason.includes('ETIMEDOUT')) hint = `${hint}, and ${TLS_HINT}`;
 
     const summary = isRefusal ? 'rejected the request' : 'is unavailable';
     const predicate = `${summary}: ${reason}${hint === undefined ? '' : ` (${hint})`}`;
