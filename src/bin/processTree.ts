@@ -1,9 +1,13 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { errorCode } from '../errors';
 
 /** How long processes get between SIGTERM and SIGKILL. */
 const KILL_TIMEOUT_MS = 5000;
 const POLL_INTERVAL_MS = 50;
+
+/** A process of another user denies signals, and runs on. */
+type SignalOutcome = 'delivered' | 'denied' | 'exited';
 
 interface ProcessInfo {
     readonly pid: number;
@@ -45,22 +49,31 @@ export class ProcessTree {
     /**
      * Sends a signal to every member. Signal 0 only checks that they exist.
      *
-     * @returns whether any was still running
+     * @returns whether any was still running, even if it denied the signal
      */
     signal(signal: NodeJS.Signals | 0): boolean {
-        return this.#findTargets().filter((pid) => trySignal(pid, signal)).length > 0;
+        return this.#findTargets().filter((pid) => trySignal(pid, signal) !== 'exited').length > 0;
     }
 
-    /** Stops every member with SIGSTOP, which cannot be ignored. Repeats, because a member may fork before it stops. */
-    suspend(): void {
+    /**
+     * Stops every member with SIGSTOP, which cannot be ignored. Repeats, because a member may fork before it stops.
+     *
+     * @returns false if a member denied the signal. Others may have been stopped.
+     */
+    suspend(): boolean {
         const stopped = new Set<number>();
         for (let previousSize = -1; stopped.size > previousSize;) {
             previousSize = stopped.size;
-            for (const pid of this.#findTargets()) if (trySignal(pid, 'SIGSTOP')) stopped.add(pid);
+            for (const pid of this.#findTargets()) {
+                const outcome = trySignal(pid, 'SIGSTOP');
+                if (outcome === 'denied') return false;
+                if (outcome === 'delivered') stopped.add(pid);
+            }
         }
+        return true;
     }
 
-    /** Sends SIGTERM, then SIGKILL if necessary, and resolves when every member has exited. */
+    /** Sends SIGTERM, then SIGKILL if necessary, and resolves when every member has exited, also one that denies both. */
     async terminate(): Promise<void> {
         const killAt = performance.now() + KILL_TIMEOUT_MS;
         this.signal('SIGTERM');
@@ -124,10 +137,11 @@ function readProcFile(pid: number, name: string): string | undefined {
     }
 }
 
-function trySignal(pid: number, signal: NodeJS.Signals | 0): boolean {
+function trySignal(pid: number, signal: NodeJS.Signals | 0): SignalOutcome {
     try {
-        return process.kill(pid, signal);
-    } catch {
-        return false;
+        process.kill(pid, signal);
+        return 'delivered';
+    } catch (error) {
+        return errorCode(error) === 'ESRCH' ? 'exited' : 'denied';
     }
 }

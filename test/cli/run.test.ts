@@ -317,6 +317,40 @@ suite('redis-lock run', () => {
             });
         });
 
+        suite('with a process of another user', () => {
+            const WITHOUT_CAP_KILL = 'setpriv --bounding-set -kill --inh-caps -kill';
+            const AS_NOBODY = 'setpriv --reuid 65534';
+            const OPTIONS = { terminal: true, launcher: `set -m; ${WITHOUT_CAP_KILL} "$@"; read` };
+
+            suiteSetup(function () {
+                // Only root can arrange this.
+                if (spawnSync('sh', ['-c', `${WITHOUT_CAP_KILL} ${AS_NOBODY} true`]).status !== 0) this.skip();
+            });
+
+            /** Two renewals, because the first may have been sent before the signal was handled. */
+            async function assertHeldUntilExit({ cli, key, jobPid }: Job): Promise<void> {
+                await waitForRenewal(key);
+                await waitForRenewal(key);
+                process.kill(jobPid, 'SIGKILL');
+                await waitFor(() => server.client.exists(key), 0);
+                cli.endInput('\n');
+            }
+
+            test('no signal ends the supervision of the command, or stops the renewal', async () => {
+                const job = await startWorker('foreign:command', `exec ${AS_NOBODY} sh -c "$WORKER"`, OPTIONS);
+                for (const name of ['USR1', 'USR2', 'HUP', 'INT', 'QUIT', 'TERM', 'TSTP']) {
+                    process.kill(job.cliPid, `SIG${name}`);
+                }
+                await assertHeldUntilExit(job);
+            });
+
+            test('after SIGTERM, the lock is held until the descendant exits', async () => {
+                const job = await startWorker('foreign:child', `${AS_NOBODY} sh -c "$WORKER" & wait`, OPTIONS);
+                process.kill(job.cliPid, 'SIGTERM');
+                await assertHeldUntilExit(job);
+            });
+        });
+
         test('closing the terminal ends the command', async () => {
             const job = await startJob({ terminal: true, ignores: 'HUP' });
             job.cli.kill('SIGKILL');

@@ -1,4 +1,5 @@
 import { spawn } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isatty } from 'node:tty';
@@ -89,8 +90,7 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
     // A stopped supervisor renews nothing, so the command must never run while it is stopped. This is set up
     // before the command starts, to leave no gap. The handler runs in a later tick, when `tree` exists.
     onStopSignal((stopThisProcess) => {
-        tree.suspend();
-        stopThisProcess();
+        if (tree.suspend()) stopThisProcess();
         if (lease.isHeld()) tree.signal('SIGCONT');
         else terminate();
     });
@@ -99,6 +99,8 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
     lease.signal.throwIfAborted();
     const child = spawn(file, args, { env, stdio: 'inherit', detached: isDetached });
     if (child.pid === undefined) return reportSpawnFailure(file, (await once(child, 'error'))[0]);
+    // From here on, an error only reports a signal that was denied, as by a command of another user. It runs on.
+    child.on('error', () => undefined);
     const tree = new ProcessTree(child.pid, isDetached, `${markerName}=${fencingToken}`);
     onSignal((signal) => {
         const isDeliveredByTerminal = signal === 'SIGINT' && HAS_TERMINAL;
@@ -107,7 +109,7 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
     });
 
     lease.signal.addEventListener('abort', terminate);
-    const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals];
+    const [code, signal] = await exitOf(child);
     // A clean release also aborts the lease's signal.
     lease.signal.removeEventListener('abort', terminate);
 
@@ -117,6 +119,11 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
     if (code === null || interrupted.aborted || !lease.isHeld()) terminate();
     await termination;
     return code ?? exitCodeForSignal(signal);
+}
+
+/** Unlike `once`, it does not reject on an error event. The signal is null unless the code is. */
+function exitOf(child: ChildProcess): Promise<[code: number | null, signal: NodeJS.Signals]> {
+    return new Promise((resolve) => child.on('exit', (code, signal) => resolve([code, signal as NodeJS.Signals])));
 }
 
 /** Returns the exit code that a shell would use. */
