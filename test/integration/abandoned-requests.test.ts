@@ -4,6 +4,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { assert } from 'chai';
 import { Redis as Redis5 } from 'ioredis5';
 import type { RedisConnection } from '../../src/connect/RedisConnection';
+import { assertRejects } from '../support/assertRejects';
 import { APPEND, assertAbandonedRequestIsDiscarded, openConnection } from '../support/connections';
 import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
@@ -29,6 +30,19 @@ suite('Abandoned requests', () => {
     test('a request of an ioredis 5 client never arrives after close', async () => {
         const { connection } = await openConnection({}, new Redis5({ port: redis.port, lazyConnect: true }));
         await assertAbandonedRequestIsDiscarded(connection, redis, () => connection.close());
+    });
+
+    test('close fails a request that waits for an ioredis 5 client to reconnect', async () => {
+        const original = new Redis5({ port: redis.port, lazyConnect: true });
+        const duplicate = original.duplicate.bind(original);
+        let client = original;
+        original.duplicate = (options) => (client = duplicate(options));
+        const { connection } = await openConnection({}, original);
+        client.disconnect(true);
+        await once(client, 'reconnecting');
+        const request = connection.run(APPEND, ['key'], ['a']);
+        connection.close();
+        await assertRejects(request, 'CONNECTION_FAILED');
     });
 
     /** Connects through a gateway that forwards nothing more once the connection is open. */

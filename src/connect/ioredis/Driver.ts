@@ -88,6 +88,10 @@ export class Driver {
         this.#stallDetector?.stop();
         this.#subscription?.close();
         this.#client.disconnect();
+        if (this.#client.status !== 'reconnecting') return;
+        // Older versions of ioredis never fail the requests that wait for a reconnect, unless an attempt is aborted.
+        this.#client.connect().catch(() => undefined);
+        this.#client.disconnect();
     }
 
     /** Runs a script from the server's cache. */
