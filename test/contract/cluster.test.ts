@@ -5,7 +5,7 @@ import { Cluster as Cluster5 } from 'ioredis5';
 import type { RedisLock } from '../../src';
 import { blocksOf, read } from '../docs/pages';
 import { WaiterGroup } from '../support/WaiterGroup';
-import { APPEND, openConnection } from '../support/connections';
+import { APPEND, assertAbandonedRequestIsDiscarded, openConnection } from '../support/connections';
 import { openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { RedisCluster } from '../support/RedisCluster';
@@ -108,6 +108,35 @@ suite('Cluster', () => {
                 assert.match(error.message, /slot is being moved/);
             });
         });
+    });
+
+    for (const [version, Client] of [
+        ['6', Cluster],
+        ['5', Cluster5],
+    ] as const) {
+        test(`a request of an ioredis ${version} client that was given up never arrives`, async () => {
+            const server = await cluster.primaryOf('abandoned');
+            const { connection } = await openConnection({}, new Client([server.port], { lazyConnect: true }));
+            await assertAbandonedRequestIsDiscarded(connection, server, () => connection.close());
+        });
+    }
+
+    test('close fails a call that waits for its resend', async () => {
+        const server = await cluster.primaryOf('key');
+        const original = new Cluster([server.port], { lazyConnect: true });
+        const duplicate = original.duplicate.bind(original);
+        let client = original;
+        original.duplicate = (...overrides) => (client = duplicate(...overrides));
+        const { connection } = await openConnection({ 'options.command_timeout': 600_000 }, original);
+        await connection.run(APPEND, ['key'], ['cached']);
+        server.pause();
+        const call = connection.run(APPEND, ['key'], ['a']);
+        const node = client.nodes().find(({ options }) => options.port === server.port) ?? assert.fail();
+        // A Cluster client that is closed between two connection attempts would queue the resend forever.
+        node.once('end', () => setImmediate(() => connection.close()));
+        node.stream.destroy();
+        client.disconnect(true);
+        await assertRejects(call, 'CONNECTION_FAILED');
     });
 
     test('serves the keys of other primaries while one is paused', async () => {
@@ -259,6 +288,26 @@ suite('Cluster', () => {
             await primary.client.call('CLIENT', 'KILL', 'TYPE', 'normal');
             await primary.client.call('CLIENT', 'UNPAUSE');
             assert.strictEqual(await call, 1);
+        });
+
+        test('a resend that a slow node redirects does not run after its call has failed', async () => {
+            const { connection } = await openConnection({ ...cluster.settings, 'options.command_timeout': 1000 });
+            await connection.run(APPEND, ['key'], ['cached']);
+            const others = cluster.servers.filter((server) => server !== primary);
+            await primary.client.call('CLIENT', 'PAUSE', 60_000, 'WRITE');
+            const call = connection.run(APPEND, ['key'], ['resent']).catch(() => 'failed');
+            const lengthWhenSettled = call.then(() => primary.client.llen('key'));
+            // The connection breaks late. The resend goes to another node, whose MOVED comes after command_timeout,
+            // but before that node counts as stalled. With any other timing, the assertion must hold too.
+            await sleep(600);
+            for (const server of others) server.pause();
+            await primary.client.call('CLIENT', 'KILL', 'TYPE', 'normal');
+            await primary.client.call('CLIENT', 'UNPAUSE');
+            await sleep(800);
+            for (const server of others) server.resume();
+            const length = await lengthWhenSettled;
+            await Promise.allSettled(connection.primaries().map((node) => node.call('ping')));
+            assert.strictEqual(await connection.run(APPEND, ['key'], ['later']), length + 1);
         });
 
         test('reports a lost node connection to the connection listener', async () => {
