@@ -8,6 +8,7 @@ import { WaiterGroup } from '../support/WaiterGroup';
 import { APPEND, assertAbandonedRequestIsDiscarded, openConnection } from '../support/connections';
 import { openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
+import { recordClients } from '../support/recordClients';
 import { RedisCluster } from '../support/RedisCluster';
 import type { RedisServer } from '../support/RedisServer';
 import { assertRejects } from '../support/assertRejects';
@@ -124,10 +125,9 @@ suite('Cluster', () => {
     test('close fails a call that waits for its resend', async () => {
         const server = await cluster.primaryOf('key');
         const original = new Cluster([server.port], { lazyConnect: true });
-        const duplicate = original.duplicate.bind(original);
-        let client = original;
-        original.duplicate = (...overrides) => (client = duplicate(...overrides));
+        const clients = recordClients(original);
         const { connection } = await openConnection({ 'options.command_timeout': 600_000 }, original);
+        const client = clients[0] ?? assert.fail();
         await connection.run(APPEND, ['key'], ['cached']);
         server.pause();
         const call = connection.run(APPEND, ['key'], ['a']);

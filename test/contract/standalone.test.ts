@@ -1,6 +1,7 @@
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
 import { openLock } from '../support/locks';
+import { recordClients } from '../support/recordClients';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 import { lockContract } from './lockContract';
@@ -30,19 +31,9 @@ suite('Standalone server', () => {
         /** The command connection, followed by each subscriber. */
         let clients: Redis[];
 
-        function recordDuplicates(client: Redis): Redis {
-            const duplicate = client.duplicate.bind(client);
-            client.duplicate = (options) => {
-                const copy = recordDuplicates(duplicate(options));
-                clients.push(copy);
-                return copy;
-            };
-            return client;
-        }
-
         async function handOff(breakSubscriber: (subscriber: Redis) => unknown): Promise<void> {
-            clients = [];
-            const client = recordDuplicates(new Redis(redis.port, { lazyConnect: true }));
+            const client = new Redis(redis.port, { lazyConnect: true });
+            clients = recordClients(client);
             const waiter = await openLock({ 'options.command_timeout': 500 }, client);
             await assertHandoff(await openLock(redis.settings), waiter, () =>
                 breakSubscriber(clients[1] ?? assert.fail('There is no subscriber')),

@@ -7,6 +7,7 @@ import type { RedisConnection } from '../../src/connect/RedisConnection';
 import { assertRejects } from '../support/assertRejects';
 import { APPEND, assertAbandonedRequestIsDiscarded, openConnection } from '../support/connections';
 import { afterTest } from '../support/hooks';
+import { recordClients } from '../support/recordClients';
 import { RedisServer } from '../support/RedisServer';
 
 suite('Abandoned requests', () => {
@@ -34,10 +35,9 @@ suite('Abandoned requests', () => {
 
     test('close fails a request that waits for an ioredis 5 client to reconnect', async () => {
         const original = new Redis5({ port: redis.port, lazyConnect: true });
-        const duplicate = original.duplicate.bind(original);
-        let client = original;
-        original.duplicate = (options) => (client = duplicate(options));
+        const clients = recordClients(original);
         const { connection } = await openConnection({}, original);
+        const client = clients[0] ?? assert.fail();
         client.disconnect(true);
         await once(client, 'reconnecting');
         const request = connection.run(APPEND, ['key'], ['a']);

@@ -9,6 +9,7 @@ import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { waitForWaiters } from '../support/lockState';
+import { recordClients } from '../support/recordClients';
 import { RedisServer } from '../support/RedisServer';
 import { WaiterGroup } from '../support/WaiterGroup';
 import { waitFor } from '../support/waitFor';
@@ -89,10 +90,9 @@ suite('Outages', () => {
     ] as const) {
         test(`every call in a write batch settles if the connection ${fault} mid-batch`, async () => {
             const template = new Redis(redis.port, { lazyConnect: true });
-            const duplicate = template.duplicate.bind(template);
-            let client = template;
-            template.duplicate = (options) => (client = duplicate(options));
+            const clients = recordClients(template);
             lock = await openLock({ 'options.command_timeout': 500 }, template);
+            const client = clients[0] ?? assert.fail();
             // Batch 0 is interrupted, batch 1 may overlap the reconnect, and batch 2 runs on the new connection.
             for (const batch of [0, 1, 2]) {
                 const calls = Array.from({ length: 100 }, (_, index) => {

@@ -11,6 +11,7 @@ import { assertAbandonedRequestIsDiscarded, openConnection } from '../support/co
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
+import { recordClients } from '../support/recordClients';
 import { RedisServer } from '../support/RedisServer';
 import { assertRejects } from '../support/assertRejects';
 import { waitFor } from '../support/waitFor';
@@ -146,10 +147,9 @@ suite('TLS', () => {
 
     test('a second error on a socket, as after a TLS alert, is not an uncaught exception', async () => {
         const original = new Redis({ port: servers[0]?.port ?? 0, lazyConnect: true });
-        const duplicate = original.duplicate.bind(original);
-        let client = original;
-        original.duplicate = (options) => (client = duplicate(options));
+        const clients = recordClients(original);
         await openLock({}, original);
+        const client = clients[0] ?? assert.fail();
         const { stream } = client;
         stream.emit('error', new Error('tlsv13 alert certificate required'));
         assert.doesNotThrow(() => stream.emit('error', new Error('read ECONNRESET')));
