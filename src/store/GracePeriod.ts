@@ -1,6 +1,7 @@
 import type { Settings } from '../config/settings';
 import { serverError } from '../errors';
 import { monotonicNow } from '../time';
+import type { StorePolicy } from './StorePolicy';
 
 /** Long enough for auto-renewing holders to reconnect after a restart and learn that their locks are gone. */
 const RESTART_HOLD_OFF_MS = 2000;
@@ -20,11 +21,13 @@ export type GraceArguments =
  */
 export class GracePeriod {
     readonly #settings: Settings;
+    readonly #policy: StorePolicy;
     #outages = 0;
     #holdOffUntil = 0;
 
-    constructor(settings: Settings) {
+    constructor(settings: Settings, policy: StorePolicy) {
         this.#settings = settings;
+        this.#policy = policy;
     }
 
     /** Whether a connection is down, or has returned so recently that it may lead to a new server process. */
@@ -49,16 +52,15 @@ export class GracePeriod {
 
     /** The arguments for a renewal or release, which let holders reclaim their locks during the grace period. */
     reclaimArguments(): GraceArguments {
-        const { grace_period, topology } = this.#settings;
-        // A restarted Redlock node must not vote at all: the other nodes may have granted the lock meanwhile.
-        return grace_period > 0 && topology !== 'redlock' ? [grace_period] : [];
+        const { grace_period } = this.#settings;
+        return grace_period > 0 && this.#policy.allowsReclaim ? [grace_period] : [];
     }
 
     /** @param remaining the rest of the grace period in ms */
     error(address: string, remaining: number): Error {
-        const { grace_period, topology } = this.#settings;
+        const { grace_period } = this.#settings;
         const reason = grace_period > 0 ? 'options.grace_period' : 'so that holders can detect lost locks';
         const predicate = `has just started and grants no locks for another ${remaining} ms (${reason}).`;
-        return serverError(topology === 'redlock' ? 'NO_QUORUM' : 'CONNECTION_FAILED', address, predicate);
+        return serverError(this.#policy.graceErrorCode, address, predicate);
     }
 }

@@ -25,6 +25,8 @@ import {
     TRANSFER,
 } from './scripts';
 import type { ContendedReply, GraceReply, InspectReply } from './scripts';
+import { DEFAULT_POLICY } from './StorePolicy';
+import type { StorePolicy } from './StorePolicy';
 
 /** A waiter polls this much later for each waiter ahead of it, so that a long queue does not flood Redis. */
 const POLL_DELAY_PER_POSITION_MS = 10;
@@ -55,16 +57,18 @@ interface Standby {
 export class RedisStore implements LockStore {
     readonly #connection: RedisConnection;
     readonly #settings: Settings;
+    readonly #policy: StorePolicy;
     readonly #gracePeriod: GracePeriod;
     readonly #releases: ReleaseQueue;
     /** The latest poll of each holder id, which waits for one key at a time, until it has the lock or leaves the queue. */
     readonly #standbys = new Map<string, Standby>();
     #listener: StoreListener | undefined;
 
-    constructor(connection: RedisConnection, settings: Settings) {
+    constructor(connection: RedisConnection, settings: Settings, policy = DEFAULT_POLICY) {
         this.#connection = connection;
         this.#settings = settings;
-        this.#gracePeriod = new GracePeriod(settings);
+        this.#policy = policy;
+        this.#gracePeriod = new GracePeriod(settings, policy);
         this.#releases = new ReleaseQueue(
             (release) => this.#sendRelease(release),
             (time) => connection.mayHaveRunSince(time),
@@ -132,9 +136,8 @@ export class RedisStore implements LockStore {
     async renew(key: string, holderId: string, ttl: number, hasWaited = false): Promise<boolean> {
         const args = [holderId, ttl, ...this.#gracePeriod.reclaimArguments()];
         const allKeys = this.#keysFor(key);
-        // A script with a single key also works while its Cluster slot is being migrated. But on a Redlock node, the
-        // holder may so far have only a reservation.
-        const keys = permitsOf(holderId) === 1 && this.#settings.topology !== 'redlock' ? [allKeys[0]] : allKeys;
+        // A script with a single key also works while its Cluster slot is being migrated.
+        const keys = permitsOf(holderId) === 1 && !this.#policy.mayRenewWhileQueued ? [allKeys[0]] : allKeys;
         const send = (): Promise<unknown> => this.#connection.runReplicated(RENEW, keys, args, isSuccess);
         const renewal = this.#sendAndReconcile(key, holderId, send, refusalIfZero);
         if (hasWaited && keys !== allKeys) {
@@ -243,7 +246,7 @@ export class RedisStore implements LockStore {
 
     #keysFor(key: string): ScriptKeys {
         const lockKey = this.#settings.key_prefix + key;
-        if (this.#settings.topology === 'cluster' && hasStrayBraces(lockKey)) {
+        if (this.#connection.isCluster && hasStrayBraces(lockKey)) {
             throw badArgument(
                 'key',
                 `${JSON.stringify(key)} may contain braces only as a Cluster hash tag, as in a{b}c.`,
@@ -294,8 +297,7 @@ export class RedisStore implements LockStore {
      * has been replaced, so this is checked when a poll is sent, when it returns, and when the handoff arrives.
      */
     #acceptsHandoff(): boolean {
-        const { replicas, topology } = this.#settings;
-        if (replicas > 0 || topology === 'redlock') return false;
+        if (this.#settings.replicas > 0 || !this.#policy.allowsHandoff) return false;
         return this.#connection.isSubscribed && !this.#gracePeriod.mayHaveRestarted;
     }
 
