@@ -425,6 +425,8 @@ ${GRACE_PERIOD_HELPER}
 ${HELPERS}
 local holderId, retainFor = ARGV[1], tonumber(ARGV[2] or 0)
 
+local wasFirstWaiter = firstWaiter() == holderId
+redis.call('zrem', queueKey, holderId)
 redis.call('zrem', acquiredKey, holderId)
 
 local nonce, ttl, waiter = string.match(redis.call('get', standbyKey) or '', '^(%S+) (%d+) (.*)$')
@@ -445,13 +447,11 @@ elseif waiter and lockValue == holderId and retainFor == 0 and graceRemaining(AR
 end
 
 -- The caller is one of:
---   a waiter                       leaves the queue
+--   a waiter                       has left the queue
 --   a shared holder                leaves the set of holders, or stays in it for retainFor
 --   an exclusive holder            deletes the key, or shortens its expiry to retainFor
 --   the owner of a reservation     as a holder
 --   none of these                  changes nothing: the release is late or repeated
-local wasFirstWaiter = firstWaiter() == holderId
-redis.call('zrem', queueKey, holderId)
 local wasHeld = remainingTtl(holderId) > 0
 local wasShared = redis.call('zrem', holdersKey, holderId) == 1
 if wasHeld and wasShared then

@@ -210,6 +210,14 @@ suite('Handoff', () => {
         await next;
     });
 
+    test('a holder that is also in the queue, as after a stale snapshot, leaves it when it hands off', async () => {
+        const { lease } = await standBy(rival);
+        await redis.client.zadd(queueKey('key'), 2 * Date.now() * 1000, first.holderId);
+        await first.release();
+        await lease;
+        assert.strictEqual(await redis.client.exists(queueKey('key')), 0);
+    });
+
     test('a dead waiter is skipped, and no token is published for it, which a replica could still deliver', async () => {
         const child = await LockProcess.start(redis.settings);
         const acquire = (): Promise<Lease> => child.run((state) => state.lock.acquire(null, 'key'), null);
