@@ -133,11 +133,16 @@ local function addHolder(holderId, ttl)
     syncSharedTtl()
 end
 
--- Must precede addHolder, which sets the expiry. Also drops one holder that has left, so that the set cannot grow.
+-- Must precede addHolder, which sets the expiry. Also drops the holders that have left without a release, once the set
+-- has twice as many members as the lock has holders. So it cannot grow, and a grant takes constant time on average.
 local function recordAcquisition(waiter)
     if not acquiredKey then return end
-    local oldest = redis.call('zrangebyscore', acquiredKey, 0, '+inf', 'limit', 0, 1)[1]
-    if oldest and remainingTtl(oldest) <= 0 then redis.call('zrem', acquiredKey, oldest) end
+    local records = redis.call('zcard', acquiredKey)
+    if records > 0 and records >= 2 * redis.call('zcard', holdersKey) then
+        for _, recorded in ipairs(redis.call('zrange', acquiredKey, 0, -1)) do
+            if remainingTtl(recorded) <= 0 then redis.call('zrem', acquiredKey, recorded) end
+        end
+    end
     redis.call('zadd', acquiredKey, nowMs, waiter)
 end
 

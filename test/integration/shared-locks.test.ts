@@ -1,10 +1,10 @@
 import { assert } from 'chai';
-import type { RedisLock } from '../../src';
+import type { Lease, RedisLock } from '../../src';
 import { assertRejects } from '../support/assertRejects';
 import { LockProcess } from '../support/LockProcess';
 import { openLock } from '../support/locks';
 import { holderIds, waitForWaiters } from '../support/lockState';
-import { holdersKey } from '../support/redisKeys';
+import { acquiredKey, holdersKey } from '../support/redisKeys';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 
@@ -60,6 +60,26 @@ suite('Shared locks and semaphores', () => {
         assert.isFalse(await expiring.release());
         await assertRejects(rival.acquire(null, 'key', { timeout: 50 }), 'LOCK_TIMEOUT');
         assert.isTrue(await renewed.release());
+    });
+
+    test('do not pile up the records of holders that expire beside a long-lived one', async () => {
+        const acquireAfter = async (makeRoom: () => Promise<unknown>): Promise<Lease> => {
+            const lease = rival.acquire(null, 'key', { permits: 2, autoRenew: false });
+            await waitForWaiters(lock, 'key', 1);
+            await makeRoom();
+            return lease;
+        };
+        const writer = await lock.acquire(null, 'key');
+        await acquireAfter(() => writer.release());
+        let latest = await rival.acquire(null, 'key', { permits: 2, autoRenew: false });
+        for (let round = 0; round < 5; round++) {
+            latest = await acquireAfter(async () => {
+                await redis.client.zadd(holdersKey('key'), 1, latest.holderId);
+                // It makes the waiter notice the expiry.
+                assert.isNull(await lock.tryAcquire(null, 'key', { permits: 2 }));
+            });
+        }
+        assert.isAtMost(await redis.client.zcard(acquiredKey('key')), 4);
     });
 
     test('admit no new reader if the set of holders was deleted', async () => {
