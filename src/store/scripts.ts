@@ -360,6 +360,7 @@ local remaining = math.max(remainingTtl(previousHolderId), remainingTtl(holderId
 -- Neither a reservation nor a released lock that minHoldTime retains can be transferred.
 if remaining <= 0 or hasReservation(previousHolderId) then return 0 end
 if tonumber(redis.call('zscore', acquiredKey, previousHolderId) or '') == ${RETAINED_MARK} then return 0 end
+redis.call('zrem', acquiredKey, previousHolderId)
 grant(holderId, math.max(ttl, remaining))
 return nowMicros
 `);

@@ -53,6 +53,16 @@ suite('Holder details', () => {
             assert.isAtLeast(Number(holder?.foreign === false && holder.acquiredAt), before);
         });
 
+        test('keep no record of a holder whose lock has been resumed', async () => {
+            const first = await observer.acquire(null, 'key');
+            const waiting = lock.acquire(null, 'key', { owner: 'job' });
+            await waitForWaiters(observer, 'key', 1);
+            await first.release();
+            await waiting;
+            assert.isNotNull(await observer.resume(null, 'key', 'job'));
+            assert.deepEqual(await redis.client.keys('*'), ['key']);
+        });
+
         test('name the request behind an acquireLock', async () => {
             await lock.acquireLock(Context.fromTraceId('request-7'), 'key', TTL_MS, TTL_MS);
             assert.include((await holdersOf('key'))[0], { traceId: 'request-7', pid: process.pid });
