@@ -158,8 +158,9 @@ local function reserve(waiter)
     redis.call('zadd', queueKey, -(nowMs + RESERVATION_TTL_MS), waiter)
 end
 
+-- A stale snapshot can restore the expired reservation of a holder that has claimed it.
 local function hasReservation(holderId)
-    return tonumber(redis.call('zscore', queueKey, holderId) or 0) < 0
+    return tonumber(redis.call('zscore', queueKey, holderId) or 0) < -nowMs
 end
 
 local function firstWaiter()

@@ -166,6 +166,12 @@ suite('A restart with options.grace_period', () => {
         assert.strictEqual(await restarted.client.exists(queueKey('key')), 0);
     });
 
+    test('a lock can be resumed although the snapshot has restored its expired reservation', async () => {
+        const { holderId } = await lock.acquire(null, 'key', { owner: 'job', autoRenew: false });
+        await original.client.zadd(queueKey('key'), -1, holderId);
+        assert.isNotNull(await lock.resume(null, 'key', 'job'));
+    });
+
     test('resume does not take over a lock during the grace period', async () => {
         const { holderId } = await lock.acquire(null, 'key', { owner: 'job', autoRenew: false });
         await restart(({ client }) => client.set('key', holderId, 'PX', HOUR));
