@@ -23,6 +23,23 @@ suite('Clocks and timers', () => {
         stubTime({ wallClockNow: () => realTime.wallClockNow() + HOUR_MS });
     }
 
+    test('each automatic renewal has the longest TTL among the leases that ask for one', async () => {
+        let fireWatchdog = (): void => assert.fail('There is no watchdog.');
+        stubTime({ startTimer: (delay, action) => ((fireWatchdog = action), realTime.startTimer(delay, action)) });
+        const outer = await lock.acquire(null, 'key', { ttl: HOUR_MS });
+        const longest = await lock.acquire(outer, 'key', { ttl: 3 * HOUR_MS });
+        const longer = await lock.acquire(outer, 'key', { ttl: 2 * HOUR_MS });
+        await lock.acquire(outer, 'key', { ttl: 4 * HOUR_MS, autoRenew: false });
+        const hours: number[] = [];
+        store.renew = (_key, _holderId, ttl) => Promise.resolve(hours.push(ttl / HOUR_MS) > 0);
+        for (const lease of [longest, longer, outer]) {
+            fireWatchdog();
+            await lease.release();
+        }
+        fireWatchdog();
+        assert.deepEqual(hours, [3, 2, 1]);
+    });
+
     test('a lease expires while the machine is suspended', async () => {
         const lease = await lock.acquire(null, 'key');
         suspendForAnHour();
