@@ -11,9 +11,9 @@ import {
     validateConnectionConfig,
 } from '../config/connectionConfig';
 import {
-    copyClient,
     createDriver,
     createDriverLike,
+    currentDatabaseOf,
     keyPrefixOf,
     topologyOf,
     validateClient,
@@ -44,8 +44,8 @@ export class ConnectionFactory {
     #config = new ConfigParams();
     #settings = readSettings(this.#config);
     #references: IReferences | undefined;
-    /** An unconnected copy of the application's client, as it was at the first {@link resolve}. */
-    #clientCopy: IoredisClient | undefined;
+    /** The application's client that the first {@link resolve} has found, and whose settings it has adopted. */
+    #adoptedClient: IoredisClient | undefined;
 
     /**
      * @param client an ioredis client whose address and credentials to use
@@ -56,7 +56,7 @@ export class ConnectionFactory {
         this.#client = client;
     }
 
-    /** From {@link resolve} on, they include what an application's client determines: the topology and key prefix. */
+    /** From {@link resolve} on, they include what an application's client determines: topology, database and key prefix. */
     get settings(): Settings {
         return this.#settings;
     }
@@ -84,23 +84,18 @@ export class ConnectionFactory {
     }
 
     /**
-     * Creates connections that are not open yet: one for each Redlock node, otherwise exactly one. Later calls are not
-     * affected by what the application does with its client meanwhile.
+     * Creates connections that are not open yet: one for each Redlock node, otherwise exactly one. Later calls keep the
+     * database and the key prefix that an application's client had at the first.
      *
      * @throws ConfigException `NO_CONNECTION`, `NO_CREDENTIAL` or `BAD_OPTION`, or the error of a discovery service or
      * credential store
      */
     async resolve(context: LockContext): Promise<RedisConnection[]> {
-        const client = (this.#clientCopy ??= this.#copyClient());
-        const drivers = client ? [this.#createDriverLike(client)] : await this.#createDrivers(asContext(context));
+        const client = (this.#adoptedClient ??= this.#adoptClient());
+        const drivers = client
+            ? [createDriverLike(client, this.#settings)]
+            : await this.#createDrivers(asContext(context));
         return drivers.map((driver) => new RedisConnection(driver, this.#settings, this.#openedDeployments));
-    }
-
-    #copyClient(): IoredisClient | undefined {
-        const original = this.#client ?? this.#referencedClient();
-        if (original === undefined) return undefined;
-        validateClient(original);
-        return copyClient(original);
     }
 
     #referencedClient(): IoredisClient | undefined {
@@ -108,7 +103,11 @@ export class ConnectionFactory {
         return this.#references?.getOneOptional<IoredisClient>(CLIENT_DESCRIPTOR) ?? undefined;
     }
 
-    #createDriverLike(original: IoredisClient): Driver {
+    /** Finds the application's client, if there is one, and adds what it determines to the settings. */
+    #adoptClient(): IoredisClient | undefined {
+        const original = this.#client ?? this.#referencedClient();
+        if (original === undefined) return undefined;
+        validateClient(original);
         if (this.#settings.topology === 'redlock') {
             throw badOption('options.topology', 'redlock needs at least 3 connections, not an ioredis client.');
         }
@@ -122,13 +121,18 @@ export class ConnectionFactory {
         const clientPrefix = keyPrefixOf(original);
         if (hasUnpairedSurrogate(clientPrefix))
             throw badOption('keyPrefix', `of the ioredis client ${UNPAIRED_SURROGATE}`);
-        const key_prefix = readSettings(this.#config).key_prefix || clientPrefix;
+        const key_prefix = this.#settings.key_prefix || clientPrefix;
         if (!key_prefix.startsWith(clientPrefix)) {
             const text = `contradicts the keyPrefix "${clientPrefix}" of the ioredis client. Remove it, or begin it with that.`;
             throw badOption('options.key_prefix', text);
         }
-        this.#settings = { ...this.#settings, key_prefix, topology: topologyOf(original) };
-        return createDriverLike(original, this.#settings);
+        this.#settings = {
+            ...this.#settings,
+            key_prefix,
+            db_num: currentDatabaseOf(original),
+            topology: topologyOf(original),
+        };
+        return original;
     }
 
     async #createDrivers(context: IContext): Promise<Driver[]> {

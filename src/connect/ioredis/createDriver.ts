@@ -83,15 +83,9 @@ export function createDriver(
     return new Driver(client, describeDeployment(endpoints, name), optionsRefresher(client, settings, refresh));
 }
 
-/** Returns a client with the current settings of an application's client. It does not connect. */
-export function copyClient(original: IoredisClient): IoredisClient {
-    const duplicate = original.duplicate.bind(original) as (...overrides: object[]) => IoredisClient;
-    if ('nodes' in original) return duplicate([], { lazyConnect: true });
-    return duplicate({ lazyConnect: true, db: currentDatabaseOf(original) });
-}
-
 /** `select` changes the database of a client, but not its options. Locks in another database would not exclude its own. */
-function currentDatabaseOf(client: IoredisClient): number | undefined {
+export function currentDatabaseOf(client: IoredisClient): number {
+    if ('nodes' in client) return 0;
     // While ioredis 5 reconnects, only `prevCondition` has the database to which it will return.
     const { condition, prevCondition } = client as Partial<
         Record<'condition' | 'prevCondition', { select?: number } | null>
@@ -103,7 +97,7 @@ function currentDatabaseOf(client: IoredisClient): number | undefined {
             'does not reveal its database in this version of ioredis. Configure a connection instead.',
         );
     }
-    return selected ?? (client.options as RedisOptions).db;
+    return selected ?? (client.options as RedisOptions).db ?? 0;
 }
 
 /** Creates a driver with the address and credentials of an application's client, which stays untouched. */
@@ -121,6 +115,7 @@ export function createDriverLike(original: IoredisClient, settings: Settings): D
     const { sentinels, name } = options;
     const client = duplicate({
         ...nodeOverrides(settings),
+        db: settings.db_num,
         ...(sentinels && sentinelOverrides(settings, sentinels.length)),
     });
     return new Driver(client, sentinels ? describeDeployment(sentinels, name) : formatAddress(options));
