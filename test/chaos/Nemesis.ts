@@ -2,16 +2,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { clock } from '../support/clock';
 import type { Random } from '../support/Random';
 import { filterNodes, isHealthy, waitForRecovery } from './Deployment';
-import { FAULTS } from './faults';
 import type { Fault, FaultContext } from './faults';
+import type { Period } from './periods';
 import type { RedisNode } from './RedisNode';
 import type { Worker } from './Worker';
 
-/** An injected fault. Times are those of `clock()`. */
-export interface FaultRecord {
+/** An injected fault. */
+export interface FaultRecord extends Period {
     readonly fault: Fault;
-    readonly startedAt: number;
-    readonly endedAt: number;
 }
 
 type Environment = Pick<FaultContext, 'deployment' | 'network' | 'ttlMs'>;
@@ -32,16 +30,17 @@ export class Nemesis {
     readonly #random: Random;
     readonly #faults: readonly Fault[];
 
-    constructor(environment: Environment, workers: readonly Worker[], random: Random) {
+    constructor(environment: Environment, workers: readonly Worker[], random: Random, faults: readonly Fault[]) {
         this.#environment = environment;
         this.#workers = workers;
         this.#random = random;
-        this.#faults = FAULTS.filter((fault) => !fault.needsReplicas || environment.deployment.replication);
+        this.#faults = faults;
     }
 
     /**
      * Injects one fault at a time, each after the deployment has been healthy for one TTL. This is the precondition of
-     * the failover guarantee. Every kind of fault occurs once before any is repeated.
+     * the failover guarantee. Every kind of fault occurs once before any is repeated. Packet loss comes first, so that
+     * even a short run has it, and the quiet period after it.
      */
     async runSequentially(durationMs: number): Promise<FaultRecord[]> {
         const { deployment } = this.#environment;
@@ -50,7 +49,7 @@ export class Nemesis {
         for (const endsAt = clock() + durationMs; clock() < endsAt;) {
             await this.#waitUntilStable();
             if (remaining.length === 0) remaining = this.#faults;
-            const fault = this.#random.pick(remaining);
+            const fault = remaining.find(({ needsNamespaces }) => needsNamespaces) ?? this.#random.pick(remaining);
             remaining = remaining.filter((other) => other !== fault);
             const primaries = await filterNodes(deployment.nodes, (node) => node.isPrimary());
             const context = this.#createContext(fault.target === 'primary' ? primaries : deployment.nodes);
@@ -58,6 +57,7 @@ export class Nemesis {
             await fault.inject(context);
             await waitForRecovery(deployment);
             records.push({ fault, startedAt, endedAt: clock() });
+            await sleep(fault.quietMs ?? 0);
         }
         return records;
     }

@@ -2,20 +2,34 @@ import { fork } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
+import type { HistoryWriter } from './history';
+import type { NetworkNamespace } from './namespaces';
 import type { WorkerConfig } from './workload';
 
 /** A child process that runs the workload, and that can be paused, killed and restarted. */
 export class Worker {
     readonly #config: WorkerConfig;
+    readonly #history: HistoryWriter;
     #process: ChildProcess;
 
-    constructor(config: WorkerConfig) {
-        this.#config = config;
+    /** @param namespace where the process runs, if the machine allows namespaces */
+    constructor(
+        config: Omit<WorkerConfig, 'historyPath'>,
+        history: HistoryWriter,
+        readonly namespace: NetworkNamespace | undefined,
+    ) {
+        this.#config = { ...config, historyPath: history.path };
+        this.#history = history;
         this.#process = this.#start();
     }
 
     get address(): string {
         return this.#config.address;
+    }
+
+    /** Must be called in the same tick as the constructor. */
+    async waitUntilOpen(): Promise<void> {
+        await Promise.race([once(this.#process, 'message'), this.#waitForExit()]);
     }
 
     pause(): void {
@@ -52,6 +66,8 @@ export class Worker {
     }
 
     #start(): ChildProcess {
-        return fork(join(__dirname, 'workload.js'), [JSON.stringify(this.#config)]);
+        const [execPath, ...execArgv] = [...(this.namespace?.commandPrefix ?? []), process.execPath];
+        const child = fork(join(__dirname, 'workload.js'), [JSON.stringify(this.#config)], { execPath, execArgv });
+        return child.once('exit', () => this.#history.record({ type: 'exit', pid: child.pid ?? 0 }));
     }
 }

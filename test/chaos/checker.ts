@@ -1,19 +1,25 @@
-import type { Operation } from './history';
+import { POLL_INTERVAL_MS, RESERVATION_TTL_MS } from '../../src/store/LockStore';
+import type { History, Operation } from './history';
+import { ROUND_MS } from './monitors';
+import { clip, gaps, intersects, totalMs } from './periods';
+import type { Period } from './periods';
 
 type Grant = Operation & Required<Pick<Operation, 'hold'>>;
 
-interface Period {
-    readonly startedAt: number;
-    readonly endedAt: number;
+/** An injected fault, and what it can explain. */
+export interface CheckedFault extends Period {
+    /** It can leave locks that nobody releases, or start a grace period. Either blocks keys for one more TTL. */
+    readonly canStrandLocks: boolean;
+    /** It can lose a lock that is not renewed, such as that of a queued job. */
+    readonly canDropJobs: boolean;
+    /** The configuration does not claim to survive it, so the overlaps that follow it are not violations. */
+    readonly isUnsafe: boolean;
 }
 
 export interface CheckOptions {
-    /** The longest TTL of the workload. */
+    /** The longest TTL of the workload, and the grace period. */
     readonly ttlMs: number;
-    /** When locks may be unavailable: during a fault, and in the grace period after a restart. */
-    readonly outages: readonly Period[];
-    /** The faults that the configuration does not claim to survive. Overlaps that follow them are not violations. */
-    readonly unsafeFaults: readonly Period[];
+    readonly faults: readonly CheckedFault[];
 }
 
 /** Two conflicting holders of one key. */
@@ -23,89 +29,218 @@ export interface Overlap {
 }
 
 export interface Report {
-    grants: number;
+    readonly grants: number;
     readonly lostLeases: number;
     readonly timeouts: number;
-    /** All overlaps, whether tolerated or not. */
+    readonly jobs: number;
+    /** All dropped jobs and overlaps, whether tolerated or not. */
+    readonly droppedJobs: number;
     readonly overlaps: Overlap[];
     longestWaitMs: number;
-    /** The longest time for which a requested key had no holder, not counting outages. */
-    longestStallMs: number;
+    /** The longest time for which a requested key had no holder, less what is explained. */
+    longestIdleMs: number;
+    /** For how much of the run no fault or stall would have explained an idle key. */
+    readonly checkedMs: number;
     readonly violations: string[];
 }
 
-/** A key may stall for one TTL plus this margin: 3 s for a paused first waiter, and 1 s for a busy machine. */
-const STALL_MARGIN_MS = 4000;
+/** A handover takes 8 to 16 messages between processes. The limit is less than a reservation that nobody claims. */
+const MAX_IDLE_MS = 20 * ROUND_MS;
+/** An unresponsive waiter's reservation expires, and the next poll notices. A client reconnects in less time. */
+const RECOVERY_MS = RESERVATION_TTL_MS + POLL_INTERVAL_MS;
+/** After a stall of this length, a client may have lost a reservation or given up a connection. */
+const DISRUPTIVE_STALL_MS = RESERVATION_TTL_MS / 2;
+/** For how long a multi-key call at first keeps one key while it waits for the next. */
+const INITIAL_PATIENCE_MS = 100;
 /** An unsafe fault has effects for one TTL plus this margin, during which a deposed primary may still reply. */
 const FAILOVER_MARGIN_MS = 4000;
+/** Redis rounds an expiry to milliseconds. */
+const EXPIRY_PRECISION_MS = 2;
 const MAX_WAIT_MS = 60_000;
 
-/** Checks a history for mutual exclusion, increasing fencing tokens, liveness and unexpected errors. */
-export function checkHistory(operations: readonly Operation[], options: CheckOptions): Report {
-    const grants = operations
-        .filter((operation): operation is Grant => operation.hold !== undefined)
-        .sort((a, b) => a.hold.from - b.hold.from);
+/** Checks a history for mutual exclusion, increasing fencing tokens, progress, dropped jobs and unexpected errors. */
+export function checkHistory(history: History, options: CheckOptions): Report {
+    const { operations } = history;
+    const run = {
+        startedAt: operations.reduce((min, { requestedAt }) => Math.min(min, requestedAt), Infinity),
+        endedAt: operations.reduce((max, { endedAt }) => Math.max(max, endedAt), 0),
+    };
+    const disruptions = findDisruptions(history, run, options);
+    const refusals = operations.filter(({ outcome }) => outcome === 'refused');
+    const droppedJobs = refusals.filter(({ job }) => job !== undefined);
     const report: Report = {
-        grants: grants.length,
+        grants: operations.filter(isGrant).length,
         lostLeases: operations.filter(({ outcome }) => outcome === 'lost').length,
-        timeouts: operations.filter(({ outcome }) => outcome === 'timeout').length,
+        timeouts: refusals.length - droppedJobs.length,
+        jobs: operations.filter(({ job }) => job !== undefined).length,
+        droppedJobs: droppedJobs.length,
         overlaps: [],
         longestWaitMs: 0,
-        longestStallMs: 0,
+        longestIdleMs: 0,
+        checkedMs: Math.round(totalMs(gaps(disruptions, run))),
         violations: operations.flatMap(({ error }) => (error === undefined ? [] : [`Unexpected error: ${error}`])),
     };
-    for (const key of new Set(grants.map((grant) => grant.key))) {
-        const grantsOfKey = grants.filter((grant) => grant.key === key);
-        checkSafety(grantsOfKey, options, report);
-        checkLiveness(grantsOfKey, options, report);
+    const allKeys = [...new Set(operations.flatMap(({ keys }) => keys))];
+    const callsByKey = new Map(allKeys.map((key) => [key, operations.filter(({ keys }) => keys.includes(key))]));
+    for (const [key, calls] of callsByKey) {
+        checkSafety(key, calls, options, report);
+        checkProgress(key, callsByKey, run, disruptions, report);
+    }
+    for (const resume of droppedJobs) {
+        if (!isDropExplained(resume, disruptions, options))
+            report.violations.push(`A job was dropped: ${JSON.stringify(resume)}`);
+    }
+    for (const operation of operations) {
+        const waitMs = Math.round(totalMs([waitOf(operation)]));
+        if (waitMs > MAX_WAIT_MS) report.violations.push(`A call waited ${waitMs} ms: ${JSON.stringify(operation)}`);
+        report.longestWaitMs = Math.max(report.longestWaitMs, waitMs);
     }
     return report;
 }
 
-function checkSafety(grants: readonly Grant[], { ttlMs, unsafeFaults }: CheckOptions, report: Report): void {
+function checkSafety(key: string, calls: readonly Operation[], options: CheckOptions, report: Report): void {
+    const unsafeFaults = options.faults.filter(({ isUnsafe }) => isUnsafe);
+    const tokenOf = ({ hold, keys }: Grant): number => hold.fencingTokens[keys.indexOf(key)] ?? 0;
+    // The history does not say how soon after the request `minHoldTime` began.
+    const lockedUntil = ({ hold, minHoldTime, requestedAt }: Grant): number =>
+        Math.max(hold.until, requestedAt + minHoldTime - EXPIRY_PRECISION_MS);
     let active: Grant[] = [];
     /** The highest fencing tokens among the holds that have ended. */
     const highestToken = { any: 0, exclusive: 0 };
-    for (const grant of grants) {
-        const { fencingToken, from, until } = grant.hold;
-        for (const { hold, isExclusive } of active.filter((other) => other.hold.until < from)) {
-            highestToken.any = Math.max(highestToken.any, hold.fencingToken);
-            if (isExclusive) highestToken.exclusive = Math.max(highestToken.exclusive, hold.fencingToken);
+    for (const grant of calls.filter(isGrant).sort((a, b) => a.hold.from - b.hold.from)) {
+        const { from, until } = grant.hold;
+        for (const ended of active.filter((other) => lockedUntil(other) < from)) {
+            highestToken.any = Math.max(highestToken.any, tokenOf(ended));
+            if (ended.isExclusive) highestToken.exclusive = Math.max(highestToken.exclusive, tokenOf(ended));
         }
-        active = active.filter((other) => other.hold.until >= from);
-        const isTolerated = timeCovered(unsafeFaults, from - ttlMs - FAILOVER_MARGIN_MS, from) > 0;
+        active = active.filter((other) => lockedUntil(other) >= from);
+        const recent = { startedAt: from - options.ttlMs - FAILOVER_MARGIN_MS, endedAt: from };
+        const isTolerated = unsafeFaults.some((fault) => intersects(fault, recent));
         const rival = active.find((other) => other.isExclusive || grant.isExclusive);
         if (rival !== undefined) {
-            report.overlaps.push({ startedAt: from, durationMs: Math.min(until, rival.hold.until) - from });
-            if (!isTolerated) report.violations.push(`Two holders: ${JSON.stringify([rival, grant])}`);
+            report.overlaps.push({ startedAt: from, durationMs: Math.min(until, lockedUntil(rival)) - from });
+            if (!isTolerated) report.violations.push(`Two holders of ${key}: ${JSON.stringify([rival, grant])}`);
         }
         // A grant from a deposed primary can reach its caller after a later grant. Fencing tokens exist for that case.
         const previousToken = grant.isExclusive ? highestToken.any : highestToken.exclusive;
-        if (fencingToken <= previousToken && !isTolerated) {
-            report.violations.push(`The fencing token regressed from ${previousToken}: ${JSON.stringify(grant)}`);
+        if (tokenOf(grant) <= previousToken && !isTolerated) {
+            report.violations.push(`The token of ${key} regressed from ${previousToken}: ${JSON.stringify(grant)}`);
         }
         active.push(grant);
     }
 }
 
-function checkLiveness(grants: readonly Grant[], { outages, ttlMs }: CheckOptions, report: Report): void {
-    let lastHeldAt = 0;
-    for (const grant of grants) {
-        const { from, until } = grant.hold;
-        const idleSince = Math.max(lastHeldAt, grant.requestedAt);
-        const stallMs = Math.round(from - idleSince - timeCovered(outages, idleSince, from));
-        const waitMs = Math.round(from - grant.requestedAt);
-        if (stallMs > ttlMs + STALL_MARGIN_MS)
-            report.violations.push(`No holder for ${stallMs} ms: ${JSON.stringify(grant)}`);
-        if (waitMs > MAX_WAIT_MS) report.violations.push(`A caller waited for ${waitMs} ms: ${JSON.stringify(grant)}`);
-        report.longestStallMs = Math.max(report.longestStallMs, stallMs);
-        report.longestWaitMs = Math.max(report.longestWaitMs, waitMs);
-        lastHeldAt = Math.max(lastHeldAt, until);
+/**
+ * Between two holders of a key, adds up the time in which some call could have had it, whether that call was served in
+ * the end or not. So a key is also found idle if each of its callers gives up quickly.
+ */
+function checkProgress(
+    key: string,
+    callsByKey: ReadonlyMap<string, readonly Operation[]>,
+    run: Period,
+    disruptions: readonly Period[],
+    report: Report,
+): void {
+    const calls = callsByKey.get(key) ?? [];
+    for (const gap of gaps(calls.filter(isGrant).map(lockedPeriodOf), run)) {
+        if (totalMs([gap]) <= Math.min(report.longestIdleMs, MAX_IDLE_MS)) continue;
+        const waiters = calls.filter((call) => intersects(waitOf(call), gap));
+        const otherKeys = new Set(waiters.flatMap(({ keys }) => keys).filter((other) => other !== key));
+        const neighbours = [...otherKeys].flatMap((other) => callsByKey.get(other) ?? []);
+        const holders = neighbours.filter(isGrant).filter((grant) => intersects(lockedPeriodOf(grant), gap));
+        const wanted = waiters.flatMap((waiter) =>
+            gaps(holders.filter((holder) => sharesKey(waiter, holder)).map(lockedPeriodOf), waitOf(waiter)),
+        );
+        const idle = gaps([...gaps(wanted, gap), ...clip(disruptions, gap)], gap);
+        const [first] = idle;
+        if (first === undefined) continue;
+        const explainedMs = patienceMs([...new Set([...waiters, ...neighbours])], gap) + killedWaitersMs(calls, gap);
+        const idleMs = Math.round(totalMs(idle) - explainedMs);
+        report.longestIdleMs = Math.max(report.longestIdleMs, idleMs);
+        if (idleMs <= MAX_IDLE_MS) continue;
+        const period = `between ${Math.round(first.startedAt)} and ${Math.round(gap.endedAt)}`;
+        report.violations.push(`No holder of ${key} for ${idleMs} ms ${period}, while ${waiters.length} calls waited`);
     }
 }
 
-/** Sums the parts of the periods that lie between two times. Overlapping periods each count in full. */
-function timeCovered(periods: readonly Period[], from: number, to: number): number {
-    const durations = periods.map(({ startedAt, endedAt }) => Math.min(endedAt, to) - Math.max(startedAt, from));
-    return durations.reduce((sum, duration) => sum + Math.max(duration, 0), 0);
+/** The periods in which a fault or a stall explains any idle key. */
+function findDisruptions({ stalls, unhealthy }: History, run: Period, { faults, ttlMs }: CheckOptions): Period[] {
+    const extend = ({ endedAt, startedAt }: Period, byMs: number): Period => ({ startedAt, endedAt: endedAt + byMs });
+    return [
+        ...faults.map((fault) => extend(fault, RECOVERY_MS + (fault.canStrandLocks ? ttlMs : 0))),
+        ...unhealthy.map((period) => extend(period, RECOVERY_MS + ttlMs)),
+        ...stalls.filter((stall) => totalMs([stall]) >= DISRUPTIVE_STALL_MS).map((stall) => extend(stall, RECOVERY_MS)),
+        ...findOverruns(stalls, run),
+    ];
+}
+
+/**
+ * Divides the run into rounds, in each of which every process has run, and returns the time by which they exceed
+ * `ROUND_MS`. A message takes at most one round. Deducting the stalls themselves would leave nothing to check on a busy
+ * machine, where some process is stalled at almost any time.
+ */
+function findOverruns(stalls: readonly Period[], run: Period): Period[] {
+    const overruns: Period[] = [];
+    for (let time = run.startedAt; time < run.endedAt;) {
+        const dueAt = time + ROUND_MS;
+        const begun = stalls.filter(({ startedAt }) => startedAt <= time);
+        time = begun.reduce((latest, { endedAt }) => Math.max(latest, endedAt), dueAt);
+        if (time > dueAt) overruns.push({ startedAt: dueAt, endedAt: time });
+    }
+    return overruns;
+}
+
+/**
+ * For how long multi-key calls may keep keys without using them. Their patience doubles each time
+ * it runs out, so it exceeds their age by no more than its initial value. Each is allowed this round and the next.
+ */
+function patienceMs(calls: readonly Operation[], gap: Period): number {
+    return calls
+        .filter(({ keys }) => keys.length > 1)
+        .map((call) => {
+            const patience = Math.max(gap.startedAt - call.requestedAt, 0) + INITIAL_PATIENCE_MS;
+            return Math.min(3 * patience, totalMs(clip([waitOf(call)], gap)));
+        })
+        .reduce((sum, ms) => sum + ms, 0);
+}
+
+/**
+ * A killed waiter can get a reservation long after the crash, where Redis cannot tell that it is dead. It has left the
+ * queue once a later call has been served.
+ */
+function killedWaitersMs(calls: readonly Operation[], gap: Period): number {
+    const served = calls.filter(isGrant).filter(({ hold }) => hold.from <= gap.startedAt);
+    const killed = calls.filter((call) => call.outcome === 'killed' && !isGrant(call) && call.endedAt < gap.endedAt);
+    const queued = killed.filter(({ endedAt }) => !served.some(({ requestedAt }) => requestedAt > endedAt));
+    const crashes = [...new Set(queued.map(({ endedAt }) => endedAt))];
+    return crashes.reduce((sum, crashedAt) => sum + Math.min(RECOVERY_MS, gap.endedAt - crashedAt), 0);
+}
+
+/** A job is lost with its lock: to a fault that loses data, or to a disruption that outlasts its TTL. */
+function isDropExplained({ endedAt, job }: Operation, disruptions: readonly Period[], options: CheckOptions): boolean {
+    if (job === undefined) return false;
+    const queued = { startedAt: job.startedAt, endedAt };
+    if (endedAt >= job.endedAt && totalMs(gaps(disruptions, queued)) <= MAX_IDLE_MS) return true;
+    // A deposed primary can still grant the lock after the fault has ended.
+    const recent = { startedAt: job.startedAt - FAILOVER_MARGIN_MS, endedAt };
+    return options.faults.some(
+        (fault) => (fault.canDropJobs && intersects(fault, queued)) || (fault.isUnsafe && intersects(fault, recent)),
+    );
+}
+
+function isGrant(operation: Operation): operation is Grant {
+    return operation.hold !== undefined;
+}
+
+function sharesKey(a: Operation, b: Operation): boolean {
+    return a.keys.some((key) => b.keys.includes(key));
+}
+
+function waitOf({ endedAt, hold, requestedAt }: Operation): Period {
+    return { startedAt: requestedAt, endedAt: hold?.from ?? endedAt };
+}
+
+/** When the keys are rightly taken: until the release, and for the rest of `minHoldTime`. */
+function lockedPeriodOf({ endedAt, hold, minHoldTime }: Grant): Period {
+    return { startedAt: hold.from, endedAt: Math.max(endedAt, hold.from + minHoldTime) };
 }

@@ -28,6 +28,12 @@ export interface Fault {
     readonly needsReplicas?: true;
     /** The fault reconfigures the whole network, so it cannot be combined with others. */
     readonly usesNetwork?: true;
+    /** The fault applies only where the workers have network namespaces. */
+    readonly needsNamespaces?: true;
+    /** Every client and server keeps its state, and can therefore release what it has. So no key has to expire. */
+    readonly strandsNoLocks?: true;
+    /** Under a sequential schedule, no other fault follows for this long, because it would explain a late effect. */
+    readonly quietMs?: number;
     /** Whether the fault restarts a server, and if so, whether the data survives. */
     readonly restart?: 'persistent' | 'empty';
     /** Injects the fault, and resolves once its cause has been removed. */
@@ -37,15 +43,44 @@ export interface Fault {
 /** How long replication lags before the failover starts. */
 const LAG_BUILDUP_MS = 1500;
 const FAILOVER_TIMEOUT_MS = 60_000;
+/**
+ * The client gives up its socket after `command_timeout`. Linux retransmits the unacknowledged requests about 6.5 and
+ * 13 s after the loss began, so they would arrive long after the client has reconnected and rolled them back.
+ */
+const PACKET_LOSS_MS = 7000;
+const QUIET_AFTER_PACKET_LOSS_MS = 9000;
 
 export const FAULTS: readonly Fault[] = [
-    { name: 'worker pause', target: 'worker', inject: ({ durationMs, worker }) => pause(worker, durationMs) },
+    {
+        name: 'packet loss',
+        target: 'worker',
+        needsNamespaces: true,
+        strandsNoLocks: true,
+        quietMs: QUIET_AFTER_PACKET_LOSS_MS,
+        inject: losePackets,
+    },
+    {
+        name: 'worker pause',
+        target: 'worker',
+        strandsNoLocks: true,
+        inject: ({ durationMs, worker }) => pause(worker, durationMs),
+    },
     { name: 'worker crash', target: 'worker', inject: crashWorker },
-    { name: 'worker partition', target: 'worker', usesNetwork: true, inject: partitionWorker },
+    { name: 'worker partition', target: 'worker', usesNetwork: true, strandsNoLocks: true, inject: partitionWorker },
     { name: 'server pause', target: 'server', inject: ({ durationMs, node }) => pause(node.server, durationMs) },
     { name: 'server crash', target: 'server', restart: 'persistent', inject: crashServer },
-    { name: 'connection reset', target: 'server', inject: ({ node }) => node.dropConnections('normal') },
-    { name: 'subscription reset', target: 'server', inject: ({ node }) => node.dropConnections('pubsub') },
+    {
+        name: 'connection reset',
+        target: 'server',
+        strandsNoLocks: true,
+        inject: ({ node }) => node.dropConnections('normal'),
+    },
+    {
+        name: 'subscription reset',
+        target: 'server',
+        strandsNoLocks: true,
+        inject: ({ node }) => node.dropConnections('pubsub'),
+    },
     { name: 'empty restart', target: 'primary', restart: 'empty', inject: restartEmpty },
     {
         name: 'empty restart, holder partitioned',
@@ -71,6 +106,12 @@ async function pause(process: { pause(): void; resume(): void }, durationMs: num
     process.pause();
     await sleep(durationMs);
     process.resume();
+}
+
+async function losePackets({ worker }: FaultContext): Promise<void> {
+    worker.namespace?.dropPackets();
+    await sleep(PACKET_LOSS_MS);
+    worker.namespace?.deliverPackets();
 }
 
 async function crashWorker({ durationMs, worker }: FaultContext): Promise<void> {

@@ -1,61 +1,94 @@
-import { readFileSync, writeSync } from 'node:fs';
+import { openSync, readFileSync, writeSync } from 'node:fs';
+import { clock } from '../support/clock';
+import type { Period } from './periods';
 
-/** What a worker records about one key of an operation. */
-export type HistoryEvent =
-    | { readonly type: 'request'; readonly isExclusive: boolean }
-    /** The lease was valid at this time. */
-    | { readonly type: 'held'; readonly fencingToken: number }
-    | { readonly type: 'release' | 'lost' | 'timeout' }
+/** What a call asks for. */
+export interface Request {
+    readonly keys: readonly string[];
+    readonly isExclusive: boolean;
+    readonly minHoldTime: number;
+    /** Present if the call is a `resume`: the period from the job's acquisition to the end of that lease. */
+    readonly job?: Period;
+}
+
+/** What a worker records about one of its calls. */
+export type CallEvent =
+    | ({ readonly type: 'request' } & Request)
+    /** The lease was valid at this time. The tokens are in the order of the keys. */
+    | { readonly type: 'held'; readonly fencingTokens: readonly number[] }
+    /** `refused` is a timeout, or null from `resume`. */
+    | { readonly type: 'release' | 'lost' | 'refused' }
     | { readonly type: 'error'; readonly message: string };
 
-type HistoryEntry = HistoryEvent & { time: number; pid: number; id: number; key: string };
+export type HistoryEvent =
+    | (CallEvent & { readonly pid: number; readonly id: number })
+    /** A worker process has ended. */
+    | { readonly type: 'exit'; readonly pid: number }
+    /** Until this time, a process was not running, or the deployment was unhealthy. */
+    | { readonly type: 'stall' | 'unhealthy'; readonly since: number };
 
-/** One attempt of a worker to acquire, hold and release one key. Times are those of `clock()`. */
-export interface Operation {
+/** One call of a worker to acquire, hold and release a lock. Times are those of `clock()`. */
+export interface Operation extends Request {
     readonly pid: number;
     readonly id: number;
-    readonly key: string;
-    readonly isExclusive: boolean;
     readonly requestedAt: number;
     /** The period in which the worker saw a valid lease. Missing if it never did. */
-    hold?: { readonly fencingToken: number; readonly from: number; until: number };
-    /** `pending` if the worker was killed first. */
-    outcome: 'pending' | 'release' | 'lost' | 'timeout' | 'error';
+    hold?: { readonly fencingTokens: readonly number[]; readonly from: number; until: number };
+    /** When the worker began the release, gave up, or was killed. */
+    endedAt: number;
+    outcome: 'killed' | 'release' | 'lost' | 'refused' | 'error';
     error?: string;
 }
 
-/** Appends an event in a single write, so that a killed worker leaves no partial line. */
-export function recordEvent(file: number, time: number, id: number, key: string, event: HistoryEvent): void {
-    const entry: HistoryEntry = { time, pid: process.pid, id, key, ...event };
-    writeSync(file, `${JSON.stringify(entry)}\n`);
+export interface History {
+    readonly operations: readonly Operation[];
+    /** When a worker, a server or the process with the proxies did not run, as on an overloaded machine. */
+    readonly stalls: readonly Period[];
+    /** When a server was unavailable or a failover was in progress, whether or not a fault was injected. */
+    readonly unhealthy: readonly Period[];
 }
 
-export function readHistory(path: string): Operation[] {
+/** Appends to a history that several processes share. */
+export class HistoryWriter {
+    readonly #file: number;
+
+    constructor(readonly path: string) {
+        this.#file = openSync(path, 'a');
+    }
+
+    /** Uses a single write, so that a killed worker leaves no partial line. */
+    record(event: HistoryEvent, time = clock()): void {
+        writeSync(this.#file, `${JSON.stringify({ time, ...event })}\n`);
+    }
+}
+
+export function readHistory(path: string): History {
     const operations = new Map<string, Operation>();
+    const periods = { stall: [] as Period[], unhealthy: [] as Period[] };
     for (const line of readFileSync(path, 'utf8').split('\n').slice(0, -1)) {
-        const entry = JSON.parse(line) as HistoryEntry;
-        const { id, key, pid, time } = entry;
-        const name = `${pid} ${id} ${key}`;
-        if (entry.type === 'request') {
-            operations.set(name, {
-                pid,
-                id,
-                key,
-                isExclusive: entry.isExclusive,
-                requestedAt: time,
-                outcome: 'pending',
-            });
-            continue;
-        }
-        const operation = operations.get(name);
-        if (operation === undefined) throw new Error(`Event without a request: ${line}`);
-        if (entry.type === 'held') {
-            operation.hold ??= { fencingToken: entry.fencingToken, from: time, until: time };
-            operation.hold.until = time;
+        const { time, ...event } = JSON.parse(line) as HistoryEvent & { time: number };
+        if ('since' in event) {
+            periods[event.type].push({ startedAt: event.since, endedAt: time });
+        } else if (event.type === 'exit') {
+            for (const operation of operations.values()) {
+                if (operation.pid === event.pid) operation.endedAt = Math.min(operation.endedAt, time);
+            }
+        } else if (event.type === 'request') {
+            const { type: _, ...request } = event;
+            const operation: Operation = { ...request, requestedAt: time, endedAt: Infinity, outcome: 'killed' };
+            operations.set(`${event.pid} ${event.id}`, operation);
         } else {
-            operation.outcome = entry.type;
-            if (entry.type === 'error') operation.error = entry.message;
+            const operation = operations.get(`${event.pid} ${event.id}`);
+            if (operation === undefined) throw new Error(`Event without a request: ${line}`);
+            if (event.type === 'held') {
+                operation.hold ??= { fencingTokens: event.fencingTokens, from: time, until: time };
+                operation.hold.until = time;
+            } else {
+                operation.endedAt = time;
+                operation.outcome = event.type;
+                if (event.type === 'error') operation.error = event.message;
+            }
         }
     }
-    return [...operations.values()];
+    return { operations: [...operations.values()], stalls: periods.stall, unhealthy: periods.unhealthy };
 }

@@ -10,25 +10,33 @@
  *   --schedule    sequential (default) injects one fault at a time into a healthy deployment; concurrent overlaps them.
  *   --minutes     the duration for each topology (default 2)
  *   --ttl         the longest TTL, and the grace period, in milliseconds (default 4000)
+ *   --fault       injects only the fault with this name, such as "packet loss"
  *   --seed        repeats the random choices of an earlier run
  *
  * With protection and sequential faults, any overlap between two holders is a violation. In the other modes, overlaps
- * after a fault that can lose locks are reported but tolerated.
+ * after a fault that can lose locks are reported but tolerated. In every mode, an idle key or a dropped job is a
+ * violation unless a fault or a stall explains it. The report says for how much of the run nothing would have, which is
+ * less on a busy machine.
+ *
+ * Packet loss needs network namespaces (see namespaces.ts). Without them, the report says that it was skipped.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import type { Settings } from '../support/locks';
 import { Random } from '../support/Random';
 import { waitFor } from '../support/waitFor';
 import { checkHistory } from './checker';
-import type { Report } from './checker';
-import { waitForRecovery } from './Deployment';
+import type { CheckedFault, Report } from './checker';
+import { isHealthy, waitForRecovery } from './Deployment';
 import type { Deployment } from './Deployment';
 import { FAULTS } from './faults';
 import type { Fault } from './faults';
-import { readHistory } from './history';
+import { HistoryWriter, readHistory } from './history';
+import { recordHealth, recordStalls } from './monitors';
+import { findNamespaceObstacle, isInPrivateNetwork, NetworkNamespace, restartInPrivateNetwork } from './namespaces';
 import { Nemesis } from './Nemesis';
 import type { FaultRecord } from './Nemesis';
 import { Network } from './Network';
@@ -43,6 +51,9 @@ interface RunOptions {
     readonly minutes: number;
     readonly ttlMs: number;
     readonly seed: number;
+    readonly faults: readonly Fault[];
+    /** Why the workers have no network namespaces, if they have none. */
+    readonly namespaceObstacle: string | undefined;
 }
 
 const WORKER_COUNT = 4;
@@ -50,35 +61,51 @@ const WORKER_COUNT = 4;
 const SHUTDOWN_TIMEOUT_MS = 30_000;
 /** A wait queue that contains only crashed waiters expires after a minute. */
 const CLEANUP_TIMEOUT_MS = 65_000;
+/** Redis counts its uptime in whole seconds, so the grace period can last this much longer. */
+const UPTIME_PRECISION_MS = 1000;
 const MAX_PRINTED_VIOLATIONS = 10;
 
 /** @returns whether the run had no violations */
 async function run(options: RunOptions): Promise<boolean> {
-    const { minutes, schedule, seed, topology, ttlMs } = options;
+    const { minutes, namespaceObstacle, schedule, seed, topology, ttlMs } = options;
     const directory = mkdtempSync(join(tmpdir(), 'redis-lock-chaos-'));
-    const historyPath = join(directory, 'history.jsonl');
+    const history = new HistoryWriter(join(directory, 'history.jsonl'));
     const network = new Network();
     const deployment = await TOPOLOGIES[topology](network, directory);
     const settings = lockSettings(deployment, options);
-    await waitForRecovery(deployment);
-    const workers = Array.from(
-        { length: WORKER_COUNT },
-        (_, index) => new Worker({ settings, address: network.addHost(), historyPath, seed: seed + index, ttlMs }),
+    // The first grace period would look like a fault.
+    await Promise.all([waitForRecovery(deployment), sleep(ttlMs + UPTIME_PRECISION_MS)]);
+    const namespaces = Array.from({ length: WORKER_COUNT }, () =>
+        namespaceObstacle === undefined ? NetworkNamespace.create() : undefined,
     );
+    const stopMonitors = startMonitors(deployment, history);
+    const workers = namespaces.map((namespace, index) => {
+        const address = namespace?.address ?? network.addHost();
+        return new Worker({ settings, address, seed: seed + index, ttlMs }, history, namespace);
+    });
+    await Promise.all(workers.map((worker) => worker.waitUntilOpen()));
 
-    const nemesis = new Nemesis({ deployment, network, ttlMs }, workers, new Random(seed));
+    const kinds = options.faults.filter(
+        ({ needsNamespaces, needsReplicas }) =>
+            (!needsReplicas || deployment.replication) && (!needsNamespaces || namespaceObstacle === undefined),
+    );
+    if (kinds.length === 0) throw new Error(`This fault is not available on ${topology}. ${namespaceObstacle ?? ''}`);
+    const nemesis = new Nemesis({ deployment, network, ttlMs }, workers, new Random(seed), kinds);
     const faults = await nemesis[schedule === 'sequential' ? 'runSequentially' : 'runConcurrently'](minutes * 60_000);
-    const shutdownViolations = await shutDown(deployment, workers);
+    const exits = await Promise.all(workers.map((worker) => worker.stop(SHUTDOWN_TIMEOUT_MS)));
+    await stopMonitors();
+    const leftoverKeys = await shutDown(deployment);
     await network.stop();
 
-    const unsafeFaults = faults.filter(({ fault }) => canLoseLocks(fault, deployment, options));
-    const hasGracePeriod = options.protection === 'on';
-    const outages = faults.map(({ endedAt, fault, startedAt }) => ({
-        startedAt,
-        endedAt: endedAt + (hasGracePeriod && fault.restart !== undefined ? ttlMs : 0),
+    const checkedFaults = faults.map(({ fault, ...period }): CheckedFault => ({
+        ...period,
+        canStrandLocks: !fault.strandsNoLocks,
+        canDropJobs: fault.restart === 'empty',
+        isUnsafe: canLoseLocks(fault, deployment, options),
     }));
-    const report = checkHistory(readHistory(historyPath), { ttlMs, outages, unsafeFaults });
-    report.violations.push(...shutdownViolations);
+    const report = checkHistory(readHistory(history.path), { ttlMs, faults: checkedFaults });
+    if (exits.includes(false)) report.violations.push('A worker did not exit cleanly');
+    if (leftoverKeys.length > 0) report.violations.push(`Keys were left in Redis: ${leftoverKeys.join(', ')}`);
     printReport(options, faults, report);
     if (report.violations.length === 0) {
         rmSync(directory, { recursive: true });
@@ -94,6 +121,8 @@ function lockSettings({ replication, settings }: Deployment, { protection, ttlMs
         ...settings,
         'options.ttl': ttlMs,
         'options.command_timeout': 1000,
+        // Bounds the time to reconnect after packet loss, however far the kernel has backed off.
+        'options.connect_timeout': 2000,
         'options.grace_period': protection === 'on' ? ttlMs : 0,
         'options.replicas': protection === 'on' ? (replication?.replicasPerPrimary ?? 0) : 0,
     };
@@ -105,22 +134,33 @@ function canLoseLocks(fault: Fault, { replication }: Deployment, { protection, s
     return fault.target !== 'worker' && (protection === 'off' || schedule === 'concurrent');
 }
 
-/** Stops the workers and the servers. @returns violations: workers that hang, and keys that never expire */
-async function shutDown({ nodes, sentinels = [] }: Deployment, workers: readonly Worker[]): Promise<string[]> {
-    const violations: string[] = [];
-    const exits = await Promise.all(workers.map((worker) => worker.stop(SHUTDOWN_TIMEOUT_MS)));
-    if (exits.includes(false)) violations.push('A worker did not exit cleanly');
+/** Watches the servers, and this process with its proxies. @returns a function that ends this */
+function startMonitors(deployment: Deployment, history: HistoryWriter): () => Promise<unknown> {
+    const stop = new AbortController();
+    const monitors = [
+        recordHealth(history, stop.signal, () => isHealthy(deployment)),
+        ...deployment.nodes.map(({ server }) => recordStalls(history, stop.signal, () => server.client.ping())),
+    ];
+    return () => {
+        stop.abort();
+        return Promise.all(monitors);
+    };
+}
+
+/** Stops the servers. @returns the keys that never expire */
+async function shutDown({ nodes, sentinels = [] }: Deployment): Promise<string[]> {
     const listKeys = async (): Promise<string[]> =>
         (await Promise.all(nodes.map(({ server }) => server.client.keys('*')))).flat();
-    await waitFor(async () => (await listKeys()).length, 0, CLEANUP_TIMEOUT_MS).catch(async () => {
-        violations.push(`Keys were left in Redis: ${(await listKeys()).join(', ')}`);
-    });
+    const leftoverKeys = await waitFor(async () => (await listKeys()).length, 0, CLEANUP_TIMEOUT_MS).then(
+        () => [],
+        listKeys,
+    );
     await Promise.all([...sentinels, ...nodes].map(({ server }) => server.stop()));
-    return violations;
+    return leftoverKeys;
 }
 
 function printReport(options: RunOptions, faults: readonly FaultRecord[], report: Report): void {
-    const { minutes, protection, schedule, seed, topology, ttlMs } = options;
+    const { minutes, namespaceObstacle, protection, schedule, seed, topology, ttlMs } = options;
     const longestOverlapMs = Math.ceil(report.overlaps.reduce((max, { durationMs }) => Math.max(max, durationMs), 0));
     console.log(`
 ${topology}: protection ${protection}, ${schedule} faults, TTL ${ttlMs} ms, ${minutes} min, seed ${seed}
@@ -128,8 +168,9 @@ grants         ${report.grants}
 overlaps       ${report.overlaps.length}, longest ${longestOverlapMs} ms
 lost leases    ${report.lostLeases}
 timeouts       ${report.timeouts}
+jobs           ${report.jobs}, of which ${report.droppedJobs} were dropped
 longest wait   ${report.longestWaitMs} ms
-longest stall  ${report.longestStallMs} ms, excluding outages
+longest idle   ${report.longestIdleMs} ms, in the ${Math.round(report.checkedMs / 1000)} s without a fault or stall
 faults         ${faults.length}`);
     // Attribute each overlap to the most recent fault.
     const causes = report.overlaps.map((overlap) => faults.findLast(({ startedAt }) => startedAt <= overlap.startedAt));
@@ -138,6 +179,7 @@ faults         ${faults.length}`);
         const overlaps = causes.filter((record) => record?.fault === fault).length;
         if (count > 0) console.log(`  ${count} × ${fault.name}${overlaps > 0 ? `: ${overlaps} overlaps` : ''}`);
     }
+    if (namespaceObstacle !== undefined) console.log(`  packet loss was skipped: ${namespaceObstacle}`);
     console.log(`violations     ${report.violations.length}`);
     for (const violation of report.violations.slice(0, MAX_PRINTED_VIOLATIONS)) console.log(`  ${violation}`);
 }
@@ -161,16 +203,25 @@ async function main(): Promise<void> {
             schedule: { type: 'string', default: 'sequential' },
             minutes: { type: 'string', default: '2' },
             ttl: { type: 'string', default: '4000' },
+            fault: { type: 'string' },
             seed: { type: 'string', default: String(Math.ceil(Math.random() * 1e6)) },
         },
     });
+    const faultNames = FAULTS.map(({ name }) => name);
+    const onlyFault = values.fault === undefined ? undefined : parseChoice('fault', values.fault, faultNames);
     const options = {
         protection: parseChoice('protection', values.protection, ['on', 'off']),
         schedule: parseChoice('schedule', values.schedule, ['sequential', 'concurrent']),
         minutes: parsePositive('minutes', values.minutes),
         ttlMs: parsePositive('ttl', values.ttl),
         seed: parsePositive('seed', values.seed),
+        faults: FAULTS.filter(({ name }) => onlyFault === undefined || name === onlyFault),
+        namespaceObstacle: isInPrivateNetwork() ? undefined : findNamespaceObstacle(),
     };
+    if (!isInPrivateNetwork() && options.namespaceObstacle === undefined) {
+        process.exitCode = restartInPrivateNetwork();
+        return;
+    }
     const all = Object.keys(TOPOLOGIES) as Topology[];
     for (const topology of values.topology === undefined ? all : [parseChoice('topology', values.topology, all)]) {
         if (!(await run({ ...options, topology }))) process.exitCode = 1;

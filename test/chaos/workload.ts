@@ -1,15 +1,16 @@
 /** The main module of a worker process. It locks random keys until it is told to stop, and records a history. */
-import { openSync } from 'node:fs';
+import { randomUUID } from 'node:crypto';
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RedisLock } from '../../src';
-import type { AcquireOptions } from '../../src';
+import type { AcquireOptions, Lease } from '../../src';
 import { clock } from '../support/clock';
 import { toConfig } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { Random } from '../support/Random';
-import { recordEvent } from './history';
-import type { HistoryEvent } from './history';
+import { HistoryWriter } from './history';
+import type { CallEvent, Request } from './history';
+import { recordStalls } from './monitors';
 
 export interface WorkerConfig {
     readonly settings: Settings;
@@ -21,51 +22,63 @@ export interface WorkerConfig {
     readonly ttlMs: number;
 }
 
-interface Profile {
-    readonly callers: number;
-    readonly keys: readonly string[];
-    /** A multi-key waiter blocks its first key, which looks like a stall if the second one is held for long. */
-    readonly multiKeyChance: number;
-    maxHoldMs(ttlMs: number): number;
-}
+/** Records an event of one call, by default at the current time. */
+type Recorder = (event: CallEvent, time?: number) => void;
 
-const PROFILES: readonly Profile[] = [
-    // Short holds keep grants, releases and handoffs in flight whenever a fault strikes.
-    { callers: 6, keys: keyNames('short', 10), multiKeyChance: 0.1, maxHoldMs: () => 20 },
-    // A hot key always has a waiter that stands by for a handoff.
-    { callers: 2, keys: keyNames('hot', 1), multiKeyChance: 0, maxHoldMs: () => 10 },
-    // Long holds span a restart or failover, so a lost lock shows up as an overlap.
-    { callers: 8, keys: keyNames('long', 18), multiKeyChance: 0, maxHoldMs: (ttlMs) => 1.5 * ttlMs },
-];
+/** Runs under a lease. It may return a reentrant lease, which is then released in its place. */
+type Section = (lease: Lease, record: Recorder) => Promise<Lease | void>;
 
 const LEASE_CHECK_INTERVAL_MS = 20;
-const OPEN_RETRY_MS = 100;
-/** The errors that a call with a finite timeout may end with. */
-const TIMEOUT_CODES = new Set(['LOCK_TIMEOUT', 'CONNECTION_FAILED', 'NO_QUORUM']);
+const RETRY_DELAY_MS = 100;
+const MAX_JOB_QUEUE_MS = 100;
+const OUTAGE_CODES = new Set(['CONNECTION_FAILED', 'NO_QUORUM']);
 
 class Workload {
     readonly #lock = new RedisLock();
     readonly #random: Random;
-    readonly #historyFile: number;
+    readonly #history: HistoryWriter;
     readonly #ttlMs: number;
-    #operationCount = 0;
+    readonly #canResume: boolean;
+    #callCount = 0;
     #isStopping = false;
 
     constructor({ historyPath, seed, settings, ttlMs }: WorkerConfig) {
         this.#lock.configure(toConfig(settings));
         this.#random = new Random(seed);
-        this.#historyFile = openSync(historyPath, 'a');
+        this.#history = new HistoryWriter(historyPath);
         this.#ttlMs = ttlMs;
+        this.#canResume = settings['options.topology'] !== 'redlock';
+    }
+
+    /** A worker can start during an outage. Only a configuration error is fatal. */
+    async open(): Promise<void> {
+        while (!this.#lock.isOpen()) {
+            await this.#lock.open(null).catch(async (error: unknown) => {
+                if (codeOf(error) === 'BAD_OPTION') throw error;
+                await sleep(RETRY_DELAY_MS);
+            });
+        }
     }
 
     async run(): Promise<void> {
-        await this.#open();
-        const runCaller = async (profile: Profile): Promise<void> => {
-            while (!this.#isStopping) await this.#runOperation(profile);
-        };
-        await Promise.all(
-            PROFILES.flatMap((profile) => Array.from({ length: profile.callers }, () => runCaller(profile))),
-        );
+        const finished = new AbortController();
+        const monitor = recordStalls(this.#history, finished.signal);
+        await Promise.all([
+            // Short holds keep grants, releases and handoffs in flight whenever a fault strikes.
+            this.#repeat(6, () => this.#use(this.#pickKeys('short', 10, this.#random.chance(0.1) ? 2 : 1), 20)),
+            // A hot key always has a waiter that stands by for a handoff.
+            this.#repeat(2, () => this.#use(['hot'], 10)),
+            // Long holds span a restart or failover, so a lost lock shows up as an overlap.
+            this.#repeat(8, () => this.#use(this.#pickKeys('long', 18), 1.5 * this.#ttlMs)),
+            // These keys are mostly free, so a request that arrives after its rollback is granted.
+            this.#repeat(4, () => this.#use(this.#pickKeys('sparse', 50), 100)),
+            // These waiters give up at about the time of their turn, which comes with an expiry.
+            this.#repeat(3, () => this.#use(['retained'], 0, { minHoldTime: 20, timeout: 150, mode: 'exclusive' })),
+            this.#repeat(1, () => this.#nestOrCombine()),
+            this.#repeat(this.#canResume ? 2 : 0, () => this.#runJob()),
+        ]);
+        finished.abort();
+        await monitor;
         await this.#lock.close(null);
     }
 
@@ -73,58 +86,167 @@ class Workload {
         this.#isStopping = true;
     }
 
-    /** A worker can start during an outage. Only a configuration error is fatal. */
-    async #open(): Promise<void> {
-        while (!this.#lock.isOpen()) {
-            await this.#lock.open(null).catch(async (error: { code?: string }) => {
-                if (error.code === 'BAD_OPTION') throw error as Error;
-                await sleep(OPEN_RETRY_MS);
-            });
-        }
+    async #repeat(callers: number, operation: () => Promise<void>): Promise<void> {
+        const runCaller = async (): Promise<void> => {
+            while (!this.#isStopping) await operation();
+        };
+        await Promise.all(Array.from({ length: callers }, runCaller));
     }
 
-    async #runOperation(profile: Profile): Promise<void> {
+    #pickKeys(prefix: string, keyCount: number, length = 1): string[] {
+        const first = this.#random.between(0, keyCount - length);
+        return Array.from({ length }, (_, index) => `${prefix}${first + index}`);
+    }
+
+    #pickTtl(): number {
+        return this.#random.chance(0.5) ? this.#ttlMs : this.#random.between(Math.ceil(this.#ttlMs / 4), this.#ttlMs);
+    }
+
+    /** Holds a lock with random options. Sometimes it re-enters the lock, and the inner lease outlives the outer one. */
+    #use(keys: readonly string[], maxHoldMs: number, overrides: AcquireOptions = {}): Promise<void> {
         const random = this.#random;
-        const id = (this.#operationCount += 1);
-        const firstKey = random.between(0, profile.keys.length - 1);
-        const keys = profile.keys.slice(firstKey, firstKey + (random.chance(profile.multiKeyChance) ? 2 : 1));
         const options: AcquireOptions = {
-            ttl: random.chance(0.5) ? this.#ttlMs : random.between(Math.ceil(this.#ttlMs / 4), this.#ttlMs),
+            ttl: this.#pickTtl(),
             timeout: random.chance(0.2) ? random.between(0, 500) : Infinity,
             mode: random.chance(0.8) ? 'exclusive' : 'shared',
             autoRenew: random.chance(0.8),
+            minHoldTime: random.chance(0.1) ? random.between(0, Math.min(2 * maxHoldMs, this.#ttlMs)) : 0,
+            ...overrides,
         };
-        const record = (event: HistoryEvent): void => {
-            for (const key of keys) recordEvent(this.#historyFile, clock(), id, key, event);
-        };
-        record({ type: 'request', isExclusive: options.mode === 'exclusive' });
-        try {
-            const lease = await this.#lock.acquire(null, keys, options);
-            const releaseAt = clock() + random.next() * profile.maxHoldMs(this.#ttlMs);
-            // Reading the clock before the check keeps the record true even if the process is paused in between.
-            for (let now = clock(); lease.isHeld(); now = clock()) {
-                for (const key of keys) {
-                    recordEvent(this.#historyFile, now, id, key, {
-                        type: 'held',
-                        fencingToken: lease.fencingTokenFor(key),
-                    });
-                }
-                if (now >= releaseAt || this.#isStopping) break;
-                await sleep(Math.min(Math.ceil(releaseAt - now), LEASE_CHECK_INTERVAL_MS));
-            }
-            // A lease that is not renewed is expected to expire.
-            record({ type: lease.isHeld() || !options.autoRenew ? 'release' : 'lost' });
+        return this.#withLock(null, keys, options, async (lease, record) => {
+            await this.#hold(lease, record, random.next() * maxHoldMs);
+            if (!random.chance(0.1)) return undefined;
+            const inner = await this.#reenter(lease, options);
+            if (inner === undefined) return undefined;
             await lease.release();
+            await this.#hold(inner, record, (random.next() * maxHoldMs) / 2);
+            return inner;
+        });
+    }
+
+    /** Returns undefined if the lease has been lost, or could not be extended. */
+    async #reenter(lease: Lease, { autoRenew, mode }: AcquireOptions): Promise<Lease | undefined> {
+        try {
+            return await this.#lock.acquire(lease, lease.keys, { autoRenew, mode, ttl: this.#pickTtl(), timeout: 0 });
         } catch (error) {
-            const { code = '', message } = error as { code?: string; message: string };
-            const isTimeout = options.timeout !== Infinity && TIMEOUT_CODES.has(code);
-            record(isTimeout ? { type: 'timeout' } : { type: 'error', message: `${code} ${message}` });
+            if (codeOf(error) === 'LOCK_LOST' ? lease.isHeld() : !OUTAGE_CODES.has(codeOf(error))) throw error;
+            return undefined;
         }
+    }
+
+    /** Either nests two keys, always in the same order, or passes both to one call, which sorts them the other way. */
+    #nestOrCombine(): Promise<void> {
+        const options = { timeout: Infinity };
+        const work: Section = (lease, record) => this.#hold(lease, record, this.#random.next() * 20);
+        if (this.#random.chance(0.5)) return this.#withLock(null, ['order', 'account'], options, work);
+        return this.#withLock(null, ['order'], options, async (order, record) => {
+            await work(order, record);
+            await this.#withLock(order, ['account'], options, work);
+            await this.#hold(order, record, 0);
+        });
+    }
+
+    /** Follows the recipe for a queue worker: one call takes the lock, and a later one resumes it. */
+    async #runJob(): Promise<void> {
+        const [key = ''] = this.#pickKeys('job', 12);
+        const owner = randomUUID();
+        const submission = this.#begin({ keys: [key], isExclusive: true, minHoldTime: 0 });
+        const startedAt = clock();
+        const options = { owner, autoRenew: false, timeout: 300 };
+        const accepted = await this.#acquire(null, [key], options, submission);
+        if (accepted === undefined) return;
+        const job = { startedAt, endedAt: clock() + accepted.remaining() };
+        await this.#hold(accepted, submission, this.#random.next() * MAX_JOB_QUEUE_MS);
+        submission({ type: 'release' });
+
+        const record = this.#begin({ keys: [key], isExclusive: true, minHoldTime: 0, job });
+        try {
+            const lease = await this.#resume(key, owner);
+            if (lease === null) return record({ type: 'refused' });
+            await this.#hold(lease, record, this.#random.next() * 20);
+            await this.#release(lease, record, true);
+        } catch (error) {
+            record(toErrorEvent(error));
+        }
+    }
+
+    async #resume(key: string, owner: string): Promise<Lease | null> {
+        for (;;) {
+            try {
+                return await this.#lock.resume(null, key, owner);
+            } catch (error) {
+                if (!OUTAGE_CODES.has(codeOf(error))) throw error;
+                await sleep(RETRY_DELAY_MS);
+            }
+        }
+    }
+
+    async #withLock(
+        context: Lease | null,
+        keys: readonly string[],
+        options: AcquireOptions,
+        section: Section,
+    ): Promise<void> {
+        const { autoRenew = true, minHoldTime = 0, mode } = options;
+        const record = this.#begin({ keys, isExclusive: mode !== 'shared', minHoldTime });
+        const lease = await this.#acquire(context, keys, options, record);
+        if (lease === undefined) return;
+        try {
+            await this.#release((await section(lease, record)) ?? lease, record, autoRenew);
+        } catch (error) {
+            record(toErrorEvent(error));
+        }
+    }
+
+    #begin(request: Request): Recorder {
+        const id = (this.#callCount += 1);
+        const record: Recorder = (event, time) => this.#history.record({ pid: process.pid, id, ...event }, time);
+        record({ type: 'request', ...request });
+        return record;
+    }
+
+    /** Records a failure, and then returns undefined. */
+    async #acquire(
+        context: Lease | null,
+        keys: readonly string[],
+        options: AcquireOptions,
+        record: Recorder,
+    ): Promise<Lease | undefined> {
+        try {
+            return await this.#lock.acquire(context, keys, options);
+        } catch (error) {
+            const code = codeOf(error);
+            const isTimeout = options.timeout !== Infinity && (code === 'LOCK_TIMEOUT' || OUTAGE_CODES.has(code));
+            record(isTimeout ? { type: 'refused' } : toErrorEvent(error));
+            return undefined;
+        }
+    }
+
+    /** Records that the lease is valid, for a while or until it ends. */
+    async #hold(lease: Lease, record: Recorder, durationMs: number): Promise<void> {
+        const endsAt = clock() + durationMs;
+        const fencingTokens = lease.keys.map((key) => lease.fencingTokenFor(key));
+        // Reading the clock before the check keeps the record true even if the process is paused in between.
+        for (let now = clock(); lease.isHeld(); now = clock()) {
+            record({ type: 'held', fencingTokens }, now);
+            if (now >= endsAt || this.#isStopping) break;
+            await sleep(Math.min(Math.ceil(endsAt - now), LEASE_CHECK_INTERVAL_MS));
+        }
+    }
+
+    async #release(lease: Lease, record: Recorder, isRenewed: boolean): Promise<void> {
+        // A lease that is not renewed is expected to expire.
+        record({ type: lease.isHeld() || !isRenewed ? 'release' : 'lost' });
+        await lease.release();
     }
 }
 
-function keyNames(prefix: string, count: number): string[] {
-    return Array.from({ length: count }, (_, index) => `${prefix}${index}`);
+function codeOf(error: unknown): string {
+    return (error as { code?: string }).code ?? '';
+}
+
+function toErrorEvent(error: unknown): CallEvent {
+    return { type: 'error', message: `${codeOf(error)} ${(error as Error).message}` };
 }
 
 async function main(config: WorkerConfig): Promise<void> {
@@ -137,6 +259,8 @@ async function main(config: WorkerConfig): Promise<void> {
     const onParentExit = (): never => process.exit(1);
     process.once('message', () => workload.stop());
     process.on('disconnect', onParentExit);
+    await workload.open();
+    process.send?.('open');
     await workload.run();
     // The process must now exit on its own. If it does not, the closed lock client has leaked a handle.
     process.off('disconnect', onParentExit);

@@ -1,0 +1,104 @@
+import { assert } from 'chai';
+import { checkHistory } from '../chaos/checker';
+import type { CheckedFault } from '../chaos/checker';
+import type { History, Operation } from '../chaos/history';
+
+const TTL_MS = 4000;
+
+/** A call that gives up, unless the details say otherwise. */
+function call(keys: string[], requestedAt: number, endedAt: number, details: Partial<Operation> = {}): Operation {
+    const defaults = { pid: 1, id: 1, isExclusive: true, minHoldTime: 0, outcome: 'refused' } as const;
+    return { ...defaults, keys, requestedAt, endedAt, ...details };
+}
+
+function grant(keys: string[], requestedAt: number, from: number, until: number, minHoldTime = 0): Operation {
+    const hold = { fencingTokens: keys.map(() => from + 1), from, until };
+    return call(keys, requestedAt, until, { hold, minHoldTime, outcome: 'release' });
+}
+
+function fault(startedAt: number, endedAt: number, effects: Partial<CheckedFault> = {}): CheckedFault {
+    return { startedAt, endedAt, canStrandLocks: false, canDropJobs: false, isUnsafe: false, ...effects };
+}
+
+/** Returns the violations, one per line. */
+function check(operations: Operation[], faults: CheckedFault[] = [], observed: Partial<History> = {}): string {
+    const history = { operations, stalls: [], unhealthy: [], ...observed };
+    return checkHistory(history, { ttlMs: TTL_MS, faults }).violations.join('\n');
+}
+
+suite('The checker of the chaos runs', () => {
+    test('finds two holders, and a holder within the minHoldTime of another', () => {
+        assert.isEmpty(check([grant(['a'], 0, 1, 50), grant(['a'], 0, 60, 70)]));
+        assert.include(check([grant(['a'], 0, 1, 50), grant(['b', 'a'], 0, 40, 70)]), 'Two holders of a');
+        assert.include(check([grant(['a'], 0, 1, 50, 100), grant(['a'], 0, 60, 70)]), 'Two holders of a');
+    });
+
+    test('finds an idle key whose caller is served late, or never', () => {
+        assert.include(check([grant(['a'], 0, 1000, 1010)]), 'No holder of a for 1000 ms');
+        assert.include(check([call(['a'], 0, 1000, { outcome: 'killed' }), call(['b'], 990, 1010)]), 'No holder of a');
+    });
+
+    test('finds an idle key whose callers all give up quickly', () => {
+        const calls = Array.from({ length: 10 }, (_, index) => call(['a'], 300 * index, 300 * index + 150));
+        assert.include(check(calls), 'No holder of a for 1500 ms');
+    });
+
+    test('does not take a key for idle while it is held or retained, or its caller needs a key that is', () => {
+        assert.isEmpty(check([grant(['a'], 0, 1, 5000), call(['a'], 0, 5000), call(['a', 'b'], 0, 5000)]));
+        assert.isEmpty(check([grant(['a'], 0, 1, 2, 3000), grant(['a'], 0, 3010, 3020)]));
+    });
+
+    test('tolerates an idle key only for as long as the fault explains it', () => {
+        const strandsLocks = fault(0, 1000, { canStrandLocks: true });
+        assert.isEmpty(check([call(['a'], 0, 4000)], [fault(0, 1000)]));
+        assert.include(check([call(['a'], 0, 8000)], [fault(0, 1000)]), 'No holder of a for 4000 ms');
+        assert.isEmpty(check([call(['a'], 0, 8000)], [strandsLocks]));
+        assert.include(check([call(['a'], 8000, 9000)], [strandsLocks]), 'No holder of a');
+        assert.isEmpty(check([call(['a'], 0, 8000)], [], { unhealthy: [{ startedAt: 0, endedAt: 1000 }] }));
+    });
+
+    test('allows more time on a busy machine, but still finds an idle key if some process is always stalled', () => {
+        const stalls = Array.from({ length: 100 }, (_, index) => ({
+            startedAt: 100 * index,
+            endedAt: 100 * index + 100,
+        }));
+        assert.isEmpty(check([call(['a'], 0, 2000)], [], { stalls }));
+        assert.include(check([call(['a'], 0, 2500)], [], { stalls }), 'No holder of a for 1000 ms');
+    });
+
+    test('treats a long stall as a fault', () => {
+        const stalls = [{ startedAt: 0, endedAt: 600 }];
+        assert.isEmpty(check([call(['a'], 0, 4000)], [], { stalls }));
+        assert.include(check([call(['a'], 0, 5000)], [], { stalls }), 'No holder of a');
+    });
+
+    test('lets a killed waiter delay the queue until a later call has been served', () => {
+        const crash = [grant(['a'], 0, 1, 20_000), call(['a'], 10, 100, { outcome: 'killed' })];
+        assert.isEmpty(check([...crash, grant(['a'], 200, 23_000, 23_010)]));
+        const later = [grant(['a'], 200, 20_010, 20_020), grant(['a'], 300, 23_000, 23_010)];
+        assert.include(check([...crash, ...later]), 'No holder of a');
+    });
+
+    test('finds a deadlock between a nested and a multi-key call, unless the latter yields in time', () => {
+        const deadlock = (until: number): Operation[] => [
+            call(['account', 'order'], 0, until),
+            grant(['account'], 0, 1, 2000),
+            grant(['order'], 0, 1, until),
+            call(['account'], 2000, until),
+        ];
+        assert.isEmpty(check(deadlock(4000)));
+        assert.include(check(deadlock(20_000)), 'No holder of account');
+    });
+
+    test('tolerates a dropped job only if a fault has lost its lock or outlasted it', () => {
+        const resume = (endedAt: number): Operation[] => [
+            call(['job'], endedAt - 10, endedAt, { job: { startedAt: 10_000, endedAt: 10_000 + TTL_MS } }),
+        ];
+        assert.include(check(resume(11_000)), 'A job was dropped');
+        assert.include(check(resume(15_000)), 'A job was dropped');
+        assert.include(check(resume(11_000), [fault(10_000, 10_500)]), 'A job was dropped');
+        assert.include(check(resume(11_000), [fault(0, 500, { canDropJobs: true })]), 'A job was dropped');
+        assert.isEmpty(check(resume(11_000), [fault(10_000, 10_500, { canDropJobs: true })]));
+        assert.isEmpty(check(resume(15_000), [fault(10_000, 14_500)]));
+    });
+});
