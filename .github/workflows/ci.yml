@@ -4,6 +4,9 @@ on:
     push:
         branches: [main]
     pull_request:
+    # A new release of ioredis, the toolkit or a server can break an unchanged package.
+    schedule:
+        - cron: '17 4 * * 1'
 
 permissions:
     contents: read
@@ -24,7 +27,68 @@ jobs:
                   cache: npm
             - run: .ci/run
 
-    chaos:
+    coverage:
+        runs-on: ubuntu-latest
+        timeout-minutes: 30
+        steps:
+            - uses: actions/checkout@v5
+            - uses: actions/setup-node@v5
+              with:
+                  node-version: '24'
+                  cache: npm
+            - run: npm ci
+            - run: npm run coverage
+
+    servers:
+        runs-on: ubuntu-latest
+        timeout-minutes: 20
+        strategy:
+            fail-fast: false
+            matrix:
+                include:
+                    - { package: redis-server=6.2, command: redis-server }
+                    - { package: redis-server=8, command: redis-server }
+                    - { package: valkey-server, command: valkey-server }
+        steps:
+            - uses: actions/checkout@v5
+            - uses: actions/setup-node@v5
+              with:
+                  node-version: '24'
+                  cache: npm
+            - uses: mamba-org/setup-micromamba@v2
+              with:
+                  environment-name: server
+                  create-args: --channel conda-forge ${{ matrix.package }}
+            - run: npm ci
+            - run: |
+                  export REDIS_SERVER="$MAMBA_ROOT_PREFIX/envs/server/bin/${{ matrix.command }}"
+                  "$REDIS_SERVER" --version
+                  npm run test:protocol
+
+    ioredis:
+        runs-on: ubuntu-latest
+        timeout-minutes: 20
+        strategy:
+            fail-fast: false
+            matrix:
+                version: [oldest, newest]
+        steps:
+            - uses: actions/checkout@v5
+            - uses: actions/setup-node@v5
+              with:
+                  node-version: '24'
+                  cache: npm
+            - run: npm ci
+            # As for a user, the package is compiled against the version in the lockfile, and runs on another.
+            - run: npm run build
+            - if: matrix.version == 'oldest'
+              run: npm install --no-save "ioredis@$(node -p "require('./package.json').dependencies.ioredis.match(/[\d.]+/)[0]")"
+            - if: matrix.version == 'newest'
+              run: npm update --no-save ioredis
+            - run: npm ls ioredis
+            - run: npm run test:compiled
+
+    toolkit:
         runs-on: ubuntu-latest
         timeout-minutes: 20
         steps:
@@ -33,7 +97,27 @@ jobs:
               with:
                   node-version: '24'
                   cache: npm
+            - name: Replace the shims with the real pip-services4 packages
+              run: |
+                  rm -r test/shims package-lock.json
+                  npm pkg delete workspaces
+                  npm install
+                  npm ls pip-services4-components-node pip-services4-config-node pip-services4-container-node
+            - run: npm run build
+            - run: npm run test:compiled
+
+    chaos:
+        runs-on: ubuntu-latest
+        timeout-minutes: 30
+        steps:
+            - uses: actions/checkout@v5
+            - uses: actions/setup-node@v5
+              with:
+                  node-version: '24'
+                  cache: npm
             - run: sudo apt-get update && sudo apt-get install -y redis-server
+            # Ubuntu restricts user namespaces, without which the run skips packet loss.
+            - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
             - run: npm ci
-            # Half a minute of faults on each topology. The report includes the seed.
-            - run: npm run chaos -- --minutes 0.5
+            # A minute of faults on each topology. The report includes the seed.
+            - run: npm run chaos -- --minutes 1
