@@ -10,9 +10,9 @@ import { ConsumerProject } from './ConsumerProject';
 import * as fixtures from './fixtures';
 import { blocksOf, PAGES, read, ROOT } from './pages';
 
-const MAX_UNPACKED_BYTES = 750_000;
+const MAX_UNPACKED_BYTES = 900_000;
 const PUBLISHED_FILE =
-    /^(obj\/src\/.+\.(js|d\.ts)|(config|docs)\/[\w-]+\.(yml|md|svg)|examples\/.+\.(ts|md)|(README|CHANGELOG|CONTRIBUTING)\.md|LICENSE|package\.json)$/;
+    /^(obj\/src\/.+\.(js|d\.ts)|(config|docs)\/[\w-]+\.(yml|md|svg)|examples\/.+\.(ts|md)|(README|CHANGELOG|CONTRIBUTING|SECURITY)\.md|LICENSE|package\.json)$/;
 
 /** A block that starts with `// name.ts` is a complete file. Any other is a snippet, which runs inside a function. */
 const FILE_HEADER = /^\/\/ (\w+\.ts)\n/;
@@ -31,6 +31,13 @@ console.log = (message: string) => {
     log(message);
     if (message.startsWith('Charging')) process.kill(process.pid, 'SIGTERM');
 };
+`;
+
+/** The README's second step, which it describes in words. */
+const REGISTER_DISCOVERY = `
+import { ConfigurableDiscovery } from './ConfigurableDiscovery.js';
+
+factory.registerAsType(new Descriptor('pip-services', 'discovery', 'memory', '*', '1.0'), ConfigurableDiscovery);
 `;
 
 /** Sends SIGTERM to an HTTP server that is streaming a response that never ends. */
@@ -125,7 +132,12 @@ suite('Packed package', () => {
         const write = (name: string, [text = '']: readonly string[]): void =>
             project.write(name, text.replaceAll('localhost', server.host).replaceAll('6379', String(server.port)));
 
-        write('config/config.yml', blocksOf('README.md', 'yaml'));
+        const [config = '', lockWithDiscovery = ''] = blocksOf('README.md', 'yaml');
+        const main = BLOCKS.find((block) => block.startsWith('// main.ts')) ?? '';
+        write('config/config.yml', [config]);
+        write('config/discovery.yml', [config.replace(/^- descriptor: "pip-services:lock:[^]*/m, lockWithDiscovery)]);
+        write('mainWithDiscovery.ts', [main.replace(/^const container/m, `${REGISTER_DISCOVERY}$&`) + RUN_SERVICE]);
+        write('ConfigurableDiscovery.ts', [read('examples/inventory-service/ConfigurableDiscovery.ts')]);
         write('introduction.mjs', blocksOf('README.md', 'js'));
         for (const block of BLOCKS) {
             const [, name] = FILE_HEADER.exec(block) ?? [];
@@ -199,8 +211,13 @@ suite('Packed package', () => {
                 assert.include(project.node('out/runSnippets.js'), 'All snippets have run.');
             });
 
-            test("runs the README's container service through discovery", () => {
+            test("runs the README's container service", () => {
                 assert.include(project.node('out/main.js'), 'Charging order 42\n');
+            });
+
+            test("runs the README's container service through discovery", () => {
+                const output = project.node('out/mainWithDiscovery.js', '--config', 'config/discovery.yml');
+                assert.include(output, 'Charging order 42\n');
             });
 
             test('the HttpEndpoint recipe closes only after the request in flight', () => {

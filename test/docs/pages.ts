@@ -10,6 +10,7 @@ export const PAGES: readonly string[] = [
     'README.md',
     'CONTRIBUTING.md',
     'CHANGELOG.md',
+    'SECURITY.md',
     'examples/README.md',
     ...GUIDES.map((name) => `docs/${name}`),
 ];
