@@ -1,11 +1,10 @@
-import { Cluster, Command, Redis } from 'ioredis';
+import { Command } from 'ioredis';
 import { formatAddress } from '../../config/Endpoint';
 import { Backoff } from '../../retry';
 import { startTimer, stopTimer } from '../../time';
 import type { Script } from '../Script';
 import { checkClusterNode, clusterAddressOf, observeClient } from './clientEvents';
 import type { ClientEvents } from './clientEvents';
-import { EvalshaCommand } from './EvalshaCommand';
 import { isClusterClient } from './RedisClient';
 import type { Argument, NodeClient, RedisClient } from './RedisClient';
 import { StallDetector } from './StallDetector';
@@ -96,12 +95,8 @@ export class Driver {
 
     /** Runs a script from the server's cache. */
     evalsha({ sha }: Script, keys: readonly string[], args: readonly Argument[]): Promise<unknown> {
-        const client = this.#client;
         this.#batcher?.beforeWrite();
-        // EvalshaCommand is a faster equivalent of `client.evalsha`, but not for a client of another ioredis version.
-        if (!(client instanceof Redis || client instanceof Cluster))
-            return client.evalsha(sha, keys.length, ...keys, ...args);
-        return client.sendCommand(new EvalshaCommand(sha, keys, args)) as Promise<unknown>;
+        return this.#client.evalsha(sha, keys.length, ...keys, ...args);
     }
 
     /** Uploads and runs a script. Unlike SCRIPT LOAD, this reaches the shard of the keys. */
