@@ -167,6 +167,17 @@ suite('TLS', () => {
         });
     }
 
+    test('open fails and names the version of Node.js if that hides the TCP connection of a TLS socket', async () => {
+        const { client } = servers[0] as RedisServer;
+        await client.ping();
+        const tcpPrototype = Object.getPrototypeOf(Reflect.get(client.stream, '_handle')) as { reset: unknown };
+        const { reset } = tcpPrototype;
+        tcpPrototype.reset = undefined;
+        afterTest(() => (tcpPrototype.reset = reset));
+        const { message } = await assertRejects(openLock(settings), 'BAD_OPTION');
+        assert.include(message, `Node.js ${process.version} is not supported`);
+    });
+
     test('open suggests TLS when a plain connection reaches a TLS port', async () => {
         const plain = { 'connection.port': settings['connection.port'] ?? 0, 'options.connect_timeout': 500 };
         assert.match((await assertRejects(openLock(plain), 'CONNECTION_FAILED')).message, /TLS/);

@@ -1,10 +1,12 @@
 import { Command } from 'ioredis';
 import { formatAddress } from '../../config/Endpoint';
+import type { LockError } from '../../errors';
 import { Backoff } from '../../retry';
 import { startTimer, stopTimer } from '../../time';
 import type { Script } from '../Script';
 import { checkClusterNode, clusterAddressOf, observeClient } from './clientEvents';
 import type { ClientEvents } from './clientEvents';
+import { verifyClient } from './internals';
 import { isClusterClient } from './RedisClient';
 import type { Argument, NodeClient, RedisClient } from './RedisClient';
 import { StallDetector } from './StallDetector';
@@ -41,14 +43,20 @@ export class Driver {
     #stallDetector: StallDetector | undefined;
     #subscription: Subscription | undefined;
     #reconnectTimer: NodeJS.Timeout | undefined;
+    #incompatibility: LockError | undefined;
     #isClosed = false;
 
     /**
      * Takes ownership of a client that is not connected yet.
      *
      * @param refreshOptions looks up the address and the credentials again, for the next connection attempt
+     * @throws ConfigException `BAD_OPTION` if the client lacks a private member: see also {@link incompatibility}
      */
     constructor(client: RedisClient, address: string, refreshOptions?: () => void) {
+        verifyClient(client, (error) => {
+            this.#incompatibility ??= error;
+            this.#stallDetector?.stop();
+        });
         this.address = address;
         this.#client = client;
         this.#refreshOptions = () => {
@@ -59,6 +67,11 @@ export class Driver {
 
     get isReady(): boolean {
         return this.#client.status === 'ready';
+    }
+
+    /** Why the driver must not be used, if its first connection has shown that the client lacks a private member. */
+    get incompatibility(): LockError | undefined {
+        return this.#incompatibility;
     }
 
     /** Undefined before {@link subscribe}. */

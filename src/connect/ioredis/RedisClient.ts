@@ -1,4 +1,7 @@
-/* The parts of ioredis that this package uses, declared structurally so that clients of version 5 and 6 both fit. */
+/*
+ * The parts of ioredis that this package uses, declared structurally so that clients of version 5 and 6 both fit.
+ * `internals.ts` lists those that are private.
+ */
 import type { Socket } from 'node:net';
 
 export type Argument = string | number;

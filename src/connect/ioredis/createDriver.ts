@@ -10,6 +10,7 @@ import type { Endpoint } from '../../config/Endpoint';
 import { Driver } from './Driver';
 import { isReadOnlyReply } from '../failures';
 import { formatAddress } from '../../config/Endpoint';
+import { requireMember } from './internals';
 import type { NodeClient, RedisClient } from './RedisClient';
 import { sentinelConnector } from './sentinelConnector';
 import type { Settings } from '../../config/settings';
@@ -72,6 +73,8 @@ export function createDriver(
             ...options,
             ...sentinelOverrides(settings, seeds.length),
             ...(tls && primaryTlsOptions(tls, first.host)),
+            // The connector only refines this, so that encryption does not depend on its private methods.
+            sentinelTLS: tlsFor(first.host),
             Connector: sentinelConnector(tlsFor),
             sentinels: seeds,
             name: settings.sentinel_name,
@@ -86,24 +89,20 @@ export function createDriver(
 /** `select` changes the database of a client, but not its options. Locks in another database would not exclude its own. */
 export function currentDatabaseOf(client: IoredisClient): number {
     if ('nodes' in client) return 0;
-    // While ioredis 5 reconnects, only `prevCondition` has the database to which it will return.
-    const { condition, prevCondition } = client as Partial<
-        Record<'condition' | 'prevCondition', { select?: number } | null>
+    const { condition, prevCondition, stream } = client as Partial<
+        Record<'condition' | 'prevCondition', { select: number } | null> & Pick<NodeClient, 'stream'>
     >;
-    const selected = (prevCondition ?? condition)?.select;
-    if (selected === undefined && client.status === 'ready') {
-        throw badArgument(
-            'client',
-            'does not reveal its database in this version of ioredis. Configure a connection instead.',
-        );
-    }
-    return selected ?? (client.options as RedisOptions).db ?? 0;
+    const isUnused = client.status === 'wait' || (client.status === 'end' && stream === undefined);
+    if (!isUnused) requireMember(client, 'condition');
+    // While ioredis 5 reconnects, only `prevCondition` has the database to which it will return.
+    return (prevCondition ?? condition)?.select ?? (client.options as RedisOptions).db ?? 0;
 }
 
 /** Creates a driver with the address and credentials of an application's client, which stays untouched. */
 export function createDriverLike(original: IoredisClient, settings: Settings): Driver {
     const duplicate = original.duplicate.bind(original) as (...overrides: object[]) => RedisClient;
     if ('nodes' in original) {
+        requireMember(original, 'startupNodes');
         const { startupNodes } = original as { startupNodes?: (NodeClient['options'] | string | number)[] };
         const seeds = (startupNodes ?? []).map(parseStartupNode);
         // ioredis 5 replaces redisOptions instead of merging them.
@@ -151,6 +150,7 @@ function nodeOverrides(settings: Settings) {
         // A command waits for one connection attempt. RedisConnection decides whether it is sent again.
         enableOfflineQueue: true,
         maxRetriesPerRequest: 0,
+        autoResendUnfulfilledCommands: false,
         reconnectOnError: reconnectWhenDemoted(),
         // Proxies such as twemproxy close the connection on HELLO, INFO and CLIENT.
         protocol: 2,

@@ -2,9 +2,10 @@ import type { ConnectionOptions } from 'node:tls';
 import { SentinelConnector } from 'ioredis';
 import type { Redis, RedisOptions } from 'ioredis';
 import { ignoreRepeatedSocketErrors } from './clientEvents';
+import { requireMember } from './internals';
 import { isConnectionClosed } from '../failures';
 
-/** The private methods of ioredis's connector that we extend. If they disappear, the overrides are never called. */
+/** The private methods of ioredis's connector that we extend. */
 interface ConnectorInternals {
     connectToSentinel(sentinel: { readonly host: string }, options?: RedisOptions): Redis;
     resolve(...args: unknown[]): Promise<unknown>;
@@ -17,8 +18,11 @@ const BaseConnector = SentinelConnector as unknown as new (options: unknown) => 
  * share one set of TLS options, and thus one SNI name, and the reason why a Sentinel is unreachable is discarded.
  *
  * @param tlsFor returns the TLS options for one Sentinel, or undefined without TLS
+ * @throws ConfigException `BAD_OPTION` if ioredis lacks the methods
  */
 export function sentinelConnector(tlsFor: (host: string) => ConnectionOptions | undefined): RedisOptions['Connector'] {
+    requireMember(SentinelConnector.prototype, 'connectToSentinel');
+    requireMember(SentinelConnector.prototype, 'resolve');
     class Connector extends BaseConnector {
         #socketError: Error | undefined;
 

@@ -7,14 +7,8 @@
  */
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import { tcpHandleOf } from './internals';
 import type { NodeClient } from './RedisClient';
-
-/** A native handle of Node.js. */
-interface Handle {
-    readonly _parent?: Handle;
-    close: unknown;
-    readonly reset?: unknown;
-}
 
 /** Makes each socket of a client end with a reset, whoever closes it, unless all its requests have been answered. */
 export function resetAbandonedSockets(client: NodeClient): void {
@@ -42,7 +36,7 @@ export function resetAbandonedSockets(client: NodeClient): void {
 function reset(socket: Socket): Socket {
     if (!(socket instanceof TLSSocket)) return socket.resetAndDestroy();
     // `resetAndDestroy` throws on a TLS socket, and the TCP connection below it exists only as a handle.
-    const tcp = (socket as { _handle?: Handle })['_handle']?.['_parent'];
-    if (tcp?.reset !== undefined) tcp.close = tcp.reset;
+    const tcp = tcpHandleOf(socket);
+    if (tcp !== undefined) tcp.close = tcp.reset;
     return socket.destroy();
 }

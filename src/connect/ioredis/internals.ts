@@ -1,0 +1,125 @@
+/*
+ * Everything that this package takes from ioredis and Node.js without their promise to keep it.
+ *
+ * Any update may remove a private member, and most of our uses would then stop silently. So `open` verifies each one
+ * in PRIVATE_MEMBERS that its topology needs, and the TCP handle of a TLS socket.
+ *
+ * The following cannot be verified at run time. Only the tests of the features in parentheses notice a change:
+ *
+ * - `Redis#prevCondition` exists only while a client reconnects (`select` on an application's client).
+ * - A client reads its `options` whenever it connects or gets an error reply, so they can be changed (rotated
+ *   passwords, the SNI name of each Cluster node, the cause of a reconnect).
+ * - The result of `natMap` reaches `tls.connect` (a Sentinel that announces an IP address).
+ * - A Cluster reads the slot map through `duplicate` of a node (the explanation of a certificate that does not match).
+ * - `disconnect` ends the socket, and destroys it after `disconnectTimeout` (abandoned requests).
+ * - The error messages that `../failures.ts` matches (outages and slot migrations).
+ */
+import { readFileSync } from 'node:fs';
+import type { Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
+import { badOption } from '../../errors';
+import type { LockError } from '../../errors';
+import { isClusterClient } from './RedisClient';
+import type { NodeClient, RedisClient } from './RedisClient';
+
+/** For each member, what it is needed for, and a test of its value. */
+const PRIVATE_MEMBERS = {
+    // Also lets WriteBatcher cork the socket, and ReplicaAcknowledger compare it. Exists once the client has connected.
+    stream: ['to detect a stalled connection, and to reset it', hasProperty('bytesRead')],
+    // Also tells WriteBatcher and Subscription whether the connection is busy.
+    commandQueue: ['to know whether requests await a reply', hasProperty('length')],
+    // Exists once the client has begun to connect.
+    condition: ["to find the database that the application's client has selected", hasProperty('select')],
+    slots: ['to find the Cluster node of a key, and to notice a failover', Array.isArray],
+    startupNodes: ["to find the addresses of the application's Cluster client", Array.isArray],
+    // These two are methods of SentinelConnector.
+    connectToSentinel: ['to verify each Sentinel under its own TLS name', isFunction],
+    resolve: ['to report why a Sentinel is unreachable', isFunction],
+} as const satisfies Record<string, readonly [purpose: string, isUsable: (value: unknown) => boolean]>;
+
+type PrivateMember = keyof typeof PRIVATE_MEMBERS;
+
+/** A native handle of Node.js. That of a TLS socket has the handle of its transport as its parent. */
+interface Handle {
+    readonly _parent?: Handle;
+    close: unknown;
+    readonly reset?: unknown;
+}
+
+/**
+ * @param owner a client, or the prototype of a class of ioredis
+ * @throws ConfigException `BAD_OPTION` if the member is missing
+ */
+export function requireMember(owner: object, name: PrivateMember): void {
+    const [purpose, isUsable] = PRIVATE_MEMBERS[name];
+    if (isUsable(Reflect.get(owner, name))) return;
+    throw unsupported('ioredis', versionOf(owner), name, purpose);
+}
+
+/**
+ * Verifies the members that every driver needs. Call it before anything else listens to the client.
+ *
+ * @param onMissing receives the error for a member that could not be verified until a node or a socket existed
+ * @throws ConfigException `BAD_OPTION`
+ */
+export function verifyClient(client: RedisClient, onMissing: (error: LockError) => void): void {
+    const reporting = (verify: () => void): void => {
+        try {
+            verify();
+        } catch (error) {
+            onMissing(error as LockError);
+        }
+    };
+    if (isClusterClient(client)) {
+        requireMember(client, 'slots');
+        client.on('+node', (node: NodeClient) => reporting(() => verifyClient(node, onMissing)));
+    } else {
+        requireMember(client, 'commandQueue');
+        client.on('connect', () => reporting(() => verifySocket(client)));
+    }
+}
+
+/** Returns the TCP connection below a TLS socket, which Node.js does not expose. */
+export function tcpHandleOf(socket: Socket): Handle | undefined {
+    let handle = (socket as { _handle?: Handle | null })['_handle'] ?? undefined;
+    while (handle !== undefined && handle.reset === undefined) handle = handle['_parent'];
+    return handle;
+}
+
+function verifySocket(client: NodeClient): void {
+    requireMember(client, 'stream');
+    const socket = client.stream;
+    if (!(socket instanceof TLSSocket) || socket.destroyed || socket.remotePort === undefined) return;
+    if (tcpHandleOf(socket) !== undefined) return;
+    throw unsupported('Node.js', process.version, '_handle._parent', 'to reset a TLS connection');
+}
+
+function unsupported(product: string, version: string, member: string, purpose: string): LockError {
+    const text = `${version} is not supported: the lock needs the private member "${member}" ${purpose}.`;
+    return badOption(product, `${text} Use another version of ${product}, or update pip-services4-redis-lock-node.`);
+}
+
+/** An application's client can come from another copy of ioredis than ours, so this looks for the one that has its class. */
+function versionOf(owner: object): string {
+    const prototypes: unknown[] = [owner, Object.getPrototypeOf(owner)];
+    try {
+        for (const [path, module] of Object.entries(require.cache)) {
+            const [, directory] = /^(.*[\\/]ioredis[^\\/]*)[\\/]/.exec(path) ?? [];
+            if (directory === undefined) continue;
+            const exported = module?.exports as { default?: { prototype?: unknown } } | undefined;
+            if (!prototypes.includes(exported?.default?.prototype)) continue;
+            return (JSON.parse(readFileSync(`${directory}/package.json`, 'utf8')) as { version: string }).version;
+        }
+    } catch {
+        // A bundle has no such files.
+    }
+    return '(unknown version)';
+}
+
+function hasProperty(property: string): (value: unknown) => boolean {
+    return (value) => property in Object(value);
+}
+
+function isFunction(value: unknown): boolean {
+    return typeof value === 'function';
+}
