@@ -158,7 +158,9 @@ suite('A failed open names the cause', () => {
     });
 
     test('a server that closes every connection', async () => {
-        const server = createServer((socket) => socket.once('data', () => socket.end())).listen(0, redis.host);
+        // The client resets a connection that it gives up.
+        const server = createServer((socket) => socket.on('error', () => undefined).once('data', () => socket.end()));
+        server.listen(0, redis.host);
         afterTest(() => server.close());
         await once(server, 'listening');
         const { port } = server.address() as AddressInfo;
