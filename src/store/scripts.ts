@@ -24,6 +24,16 @@
  * - Publish a handoff only after the write that grants it, and never take it back. A message that PUBLISH delivers to
  *   no subscriber can still arrive through a replica.
  * - Only the eviction of unresponsive clients may scan the whole queue.
+ *
+ * Each script states its postcondition, and `npm run search` checks it. These hold after every script:
+ *
+ * - The other holders keep their expiry, and the lock key expires with the last holder. Every key has an expiry, and
+ *   only the queue and the standby outlast the lock key. The records of former holders in acquiredKey do not pile up.
+ * - A new holder is within its own limit, and has overtaken no waiter, unless it comes from TRANSFER or RENEW. During
+ *   the grace period, only RENEW creates one.
+ * - A waiter that gets the lock is not known to be dead, and is told so: of a reservation, or of a handoff with the
+ *   nonce and TTL of its standby. A client that has let a reservation expire gets no other before it polls.
+ * - Every other waiter keeps its ticket, unless it is dead, is evicted and notified, or is swept.
  */
 import { defineScript } from '../connect/Script';
 import { RESERVED_MARKER } from '../keys';
@@ -252,6 +262,12 @@ export type ContendedReply = [
  * - ARGV[7]: (optional) if present, the grace period is skipped where INFO is not permitted
  *
  * Reply: the fencing token, which is the server time in µs; a {@link ContendedReply}; or a {@link GraceReply}.
+ *
+ * Postcondition: a caller that is granted has left the queue, and holds the lock for the TTL, or for the rest of its
+ * lease if that is longer. A refusal is due to a holder or an earlier waiter, and its `expiresIn` is no later than the
+ * lock expires for this caller. A refused caller is queued under its ticket, unless it has none or would join behind
+ * too many waiters. After a refused poll, the queue has been swept if that was due, the first waiter cannot have the
+ * lock yet, and the caller stands by if it is first for an exclusive lock and has passed a nonce.
  */
 export const ACQUIRE = defineScript(`
 ${GRACE_PERIOD_HELPER}
@@ -348,6 +364,9 @@ return nowMicros
  * - ARGV[4], ARGV[5]: (optional) grace period, as ARGV[6] and ARGV[7] of {@link ACQUIRE}
  *
  * Reply: the new fencing token; 0 if the previous holder does not hold the lock; or a {@link GraceReply}.
+ *
+ * Postcondition: if either id had a lease, the new one has it for no less time, and the previous one has no record in
+ * acquiredKey. Otherwise, as for a reservation or a retained lock, and during the grace period, nothing has changed.
  */
 export const TRANSFER = defineScript(`
 ${GRACE_PERIOD_HELPER}
@@ -374,6 +393,9 @@ return nowMicros
  * - ARGV[3]: (optional) grace period in ms, during which the holder may reclaim a lock that the server has lost
  *
  * Reply: 1, or 0 if the holder has lost the lock.
+ *
+ * Postcondition: a holder that had the lock, or could reclaim it, has it for the TTL or for as long as before,
+ * whichever is longer. If it has passed all keys, it is not in the queue. Any other caller has gained nothing.
  */
 export const RENEW = defineScript(`
 -- Fast path: an exclusive lock.
@@ -406,6 +428,8 @@ return 1
  *
  * - ARGV[1]: holder id, which must still be listed
  * - ARGV[2]: minimum TTL in ms
+ *
+ * Postcondition: if the key lists the holder, it lasts for at least the TTL. Otherwise nothing has changed.
  */
 export const RENEW_ACQUIRED = defineScript(`
 if not redis.call('zscore', KEYS[1], ARGV[1]) then return 0 end
@@ -420,6 +444,9 @@ return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), tonu
  * - ARGV[3]: (optional) grace period in ms, during which the lock is not handed off
  *
  * Reply: 1, or 0 if the holder did not hold the lock and could not have reclaimed it.
+ *
+ * Postcondition: nothing names this holder, unless the lock is retained, which it is for exactly the given time. Outside
+ * the grace period, every waiter that can have the lock in its turn has been given a reservation or a handoff.
  */
 export const RELEASE = defineScript(
     `
@@ -495,7 +522,13 @@ export type InspectReply = [
     acquiredAt: string[],
 ];
 
-/** Reads the state of a lock. Takes no arguments. Reply: an {@link InspectReply}. */
+/**
+ * Reads the state of a lock. Takes no arguments.
+ *
+ * Reply: an {@link InspectReply}, with the holders that have not expired, and the waiters in their order.
+ *
+ * Postcondition: nothing has changed.
+ */
 export const INSPECT = defineScript(`
 ${HELPERS}
 -- Changes nothing, but a demoted primary rejects it. Its data may be stale, and would make resume refuse a job.

@@ -1,0 +1,74 @@
+/** The modes of the callers, by their permits. They can arrive in any order. */
+export type Mix = readonly number[];
+
+/** What can happen besides tries, polls, handoffs, renewals, releases, giving up and the passing of time. */
+export type Feature =
+    /** A client crashes while one of its callers is queued, and PUBLISH no longer reaches a subscriber. */
+    | 'crashes'
+    /** PUBLISH counts no subscriber, as in a Cluster. */
+    | 'undetectable liveness'
+    | 'shared clients'
+    /** Replies are lost, copies of requests arrive late, and releases are sent again. */
+    | 'repeated requests'
+    /** The server restarts once, empty or from a snapshot of any earlier moment, with a grace period. */
+    | 'restart'
+    /** An exclusive caller takes over the lock of an earlier one. The reply can be lost, and the transfer undone. */
+    | 'resume'
+    /** `inspect` and `forceRelease`. */
+    | 'operator'
+    /** With a limit of 1. */
+    | 'maxWaiters'
+    /** A caller can ask for a TTL that is shorter than a standby and a reservation. */
+    | 'short TTLs'
+    /** Time also stops in the last millisecond of a key, in which it exists with a TTL of 0. */
+    | 'last millisecond'
+    /** Leases last long enough for the queue to be swept, and to expire. */
+    | 'sweeps'
+    /** No handoffs, priority tickets, and renewals with all keys. */
+    | 'Redlock node';
+
+export interface Scenario {
+    readonly features: readonly Feature[];
+    /** The length of the schedules in `npm test`. */
+    readonly shortDepth: number;
+    /** Their length in `npm run search`. With Infinity, the search ends when it finds no new state. */
+    readonly depth: number;
+}
+
+export const [EXCLUSIVE, SEMAPHORE, SHARED] = [1, 2, Infinity];
+
+const MODES = [EXCLUSIVE, SEMAPHORE, SHARED];
+
+/** Every combination of three modes. */
+export const MIXES: readonly Mix[] = MODES.flatMap((first, index) =>
+    MODES.slice(index).flatMap((second) =>
+        MODES.filter((third) => third >= second).map((third) => [first, second, third]),
+    ),
+);
+
+export const SCENARIOS: readonly Scenario[] = [
+    { features: [], shortDepth: 6, depth: Infinity },
+    { features: ['crashes', 'shared clients'], shortDepth: 4, depth: Infinity },
+    { features: ['crashes', 'undetectable liveness'], shortDepth: 4, depth: Infinity },
+    { features: ['resume', 'operator'], shortDepth: 5, depth: Infinity },
+    { features: ['maxWaiters'], shortDepth: 5, depth: Infinity },
+    { features: ['short TTLs'], shortDepth: 4, depth: Infinity },
+    { features: ['sweeps'], shortDepth: 4, depth: 14 },
+    { features: ['Redlock node'], shortDepth: 4, depth: Infinity },
+    { features: ['last millisecond'], shortDepth: 4, depth: 10 },
+    { features: ['repeated requests'], shortDepth: 4, depth: 8 },
+    { features: ['restart', 'resume'], shortDepth: 4, depth: 11 },
+    {
+        features: ['crashes', 'shared clients', 'repeated requests', 'restart', 'resume', 'operator', 'maxWaiters'],
+        shortDepth: 3,
+        depth: 5,
+    },
+];
+
+export function describeMix(mix: Mix): string {
+    const names = new Map([
+        [EXCLUSIVE, 'exclusive'],
+        [SHARED, 'shared'],
+    ]);
+    return mix.map((permits) => names.get(permits) ?? 'semaphore').join(', ');
+}

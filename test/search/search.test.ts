@@ -1,0 +1,39 @@
+import { assert } from 'chai';
+import { INVARIANTS } from './invariants';
+import { MUTANT_DEPTH, MUTANTS } from './mutants';
+import { POSTCONDITIONS } from './postconditions';
+import { MIXES, SCENARIOS } from './scenarios';
+import type { Feature, Mix } from './scenarios';
+import { describeViolation, Search } from './Search';
+
+suite('Exhaustive search of the scripts', () => {
+    /** Shared, because the scenarios have many requests in common. */
+    let search: Search | undefined;
+
+    suiteTeardown(() => (search = undefined));
+
+    function assertNoViolation(mix: Mix, features: readonly Feature[], depth: number): void {
+        const { violation } = (search ??= new Search()).run(mix, features, depth);
+        if (violation !== undefined) assert.fail(describeViolation(violation, mix, features));
+    }
+
+    for (const { features, shortDepth } of SCENARIOS) {
+        test(`finds no violation in ${shortDepth} steps with ${features.join(', ') || 'no faults'}`, () => {
+            for (const mix of MIXES) assertNoViolation(mix, features, shortDepth);
+        });
+    }
+
+    for (const [name, mutant] of Object.entries(MUTANTS)) {
+        test(`detects the mutant ${name}, where the real scripts pass`, () => {
+            const { mix, features = [] } = mutant;
+            const { violation } = new Search(mutant).run(mix, features, MUTANT_DEPTH);
+            assert.isDefined(violation);
+            assertNoViolation(mix, features, violation.schedule.length);
+        });
+    }
+
+    test('has a mutant for every check', () => {
+        const violated = new Set(Object.values(MUTANTS).map(({ violates }) => violates));
+        assert.sameMembers([...violated], Object.keys({ ...POSTCONDITIONS, ...INVARIANTS }));
+    });
+});
