@@ -88,7 +88,7 @@ export interface Lease extends IContext, AsyncDisposable {
      * Releases the lease. This is idempotent and never frees a lock that another holder has acquired since.
      *
      * If Redis is unavailable, the local deadline decides the result, and the release is retried in the background
-     * until the component closes.
+     * until the component closes. A silent server delays the result by about `options.command_timeout`.
      *
      * @returns true if the lock was held until now, false if it had expired or been lost
      * @throws ConnectionException `SERVER_REFUSED` if Redis rejects the release permanently
