@@ -85,7 +85,7 @@ export class Telemetry {
         callEach(this.#loggers, (logger) => logger[level](asContext(context), message, ...args));
     }
 
-    /** Logs a warning about the application's code, the first time only. Without a logger, it becomes a process warning. */
+    /** Logs a warning about the application or its deployment, the first time only. Without a logger, it becomes a process warning. */
     warnOnce(context: LockContext, message: string, ...args: unknown[]): void {
         if (this.#issuedWarnings.has(message)) return;
         this.#issuedWarnings.add(message);

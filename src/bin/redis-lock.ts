@@ -5,6 +5,8 @@ import { printMessage } from './output';
 import { createProgram } from './program';
 
 async function main(): Promise<void> {
+    // Node.js would print the lock's warnings through `process.stderr`: see `writeStderr`.
+    process.removeAllListeners('warning').on('warning', ({ message }) => printMessage(message));
     try {
         await createProgram().parseAsync();
     } catch (error) {

@@ -116,6 +116,8 @@ export function forcedRelease(key: string, holderId: string): Release {
 export interface StoreListener extends ConnectionListener {
     /** @param holderId the waiter that should retry. Undefined means all, because notifications may have been lost. */
     onNotification(holderId?: string): void;
+    /** A server answers polls, but its notifications do not arrive. Called for each such poll. */
+    onNotificationsMissing?(address: string): void;
 }
 
 export type AcquireReply = Granted | Contended;

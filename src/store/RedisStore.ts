@@ -219,6 +219,8 @@ export class RedisStore implements LockStore {
         if (nonce !== undefined && !mayBeHandedOff) this.#standbys.delete(holderId);
         if (typeof reply !== 'number') {
             if (reply[0] === 'grace') throw this.#gracePeriodError(key, reply);
+            // The reply rules out an outage as the cause.
+            if (this.#connection.hasSubscriptionFailed) this.#listener?.onNotificationsMissing?.(this.address);
             return this.#toContended(reply);
         }
         // If the connection dropped while the request was in flight, a restarted server may have granted it.

@@ -35,6 +35,16 @@ suite('Cluster', () => {
 
     lockContract(open);
 
+    test('confirms that notifications arrive, but never relies on the count of their receivers', async () => {
+        // Each chooses its nodes at random, so some publish on the subscriber's node and some on another.
+        for (let round = 0; round < 10; round++) {
+            const { connection } = await openConnection(cluster.settings);
+            await connection.subscribe('channel', () => undefined);
+            await waitFor(() => connection.isSubscribed);
+            assert.isFalse(connection.isLivenessDetectable);
+        }
+    });
+
     test('rejects keys whose braces do not form a hash tag', async () => {
         const lock = await open();
         for (const key of ['{a', 'a}', 'a{}b']) {

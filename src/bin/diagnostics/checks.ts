@@ -46,7 +46,7 @@ function checkNotifications({ connections, settings }: Observations): Verdict[] 
                 ? ok(`Waiters receive notifications from ${address}.`)
                 : warning(
                       `No notifications arrive from ${address}, so waiters poll every ${settings.retry_timeout} ms.`,
-                      'Allow PUBLISH and SUBSCRIBE on the channels redis-lock:*. A proxy may not support them.',
+                      'Allow SUBSCRIBE, and PUBLISH in scripts, on the channels redis-lock:*. A proxy or a managed service may not support them.',
                   ),
         );
 }

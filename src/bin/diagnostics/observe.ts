@@ -5,8 +5,11 @@ import { validateKey } from '../../keys';
 import type { RedisLock } from '../../lock/RedisLock';
 import { createClientId } from '../../store/holderId';
 import { RedisStore } from '../../store/RedisStore';
+import { monotonicNow, sleep } from '../../time';
 import { createConnectionFactory, IGNORE_EVENTS, withLockClient } from '../target';
 import type { Target } from '../target';
+
+const SUBSCRIPTION_POLL_INTERVAL_MS = 10;
 
 export interface Observations {
     readonly settings: Settings;
@@ -91,6 +94,7 @@ async function observeConnection(
     try {
         await store.open(IGNORE_EVENTS);
         await store.subscribe(createClientId());
+        await awaitSubscription(connection, settings);
         const primaries = await Promise.all(connection.primaries().map(observePrimary));
         const { address, isSubscribed } = connection;
         return [{ status: 'connected', address, receivesNotifications: isSubscribed }, primaries];
@@ -98,6 +102,14 @@ async function observeConnection(
         return [{ status: 'failed', reason: (error as Error).message }, []];
     } finally {
         store.close();
+    }
+}
+
+/** A single attempt can fail on a healthy deployment, so this waits for the outcome of the retries. */
+async function awaitSubscription(connection: RedisConnection, { command_timeout }: Settings): Promise<void> {
+    const deadline = monotonicNow() + command_timeout;
+    while (!connection.isSubscribed && !connection.hasSubscriptionFailed && monotonicNow() < deadline) {
+        await sleep(SUBSCRIPTION_POLL_INTERVAL_MS);
     }
 }
 

@@ -1,5 +1,6 @@
 import { Backoff } from '../../retry';
-import { startTimer, stopTimer } from '../../time';
+import { startTimer, stopTimer, waitAtMost } from '../../time';
+import { classifyFailure } from '../failures';
 import { ignoreRepeatedSocketErrors } from './clientEvents';
 import { isClusterClient } from './RedisClient';
 import type { NodeClient, RedisClient } from './RedisClient';
@@ -7,8 +8,14 @@ import type { NodeClient, RedisClient } from './RedisClient';
 /** Receives each message. A call without a message means that messages may have been lost. */
 export type MessageHandler = (message?: string) => void;
 
-/** A proxy or an ACL may never allow SUBSCRIBE, so the attempts must become rare. */
-const MAX_RECONNECT_DELAY_MS = 30_000;
+/** A proxy or an ACL may never allow SUBSCRIBE or PUBLISH, so the attempts must become rare. */
+const MAX_RETRY_DELAY_MS = 30_000;
+
+/** How long a test message may take after Redis has published it. One that is later still counts. */
+const DELIVERY_TIMEOUT_MS = 500;
+
+/** Fewer failures in a row can be bad luck, such as the choice of a Cluster node that is down. */
+const MAX_FAILED_ATTEMPTS = 3;
 
 /** Publishes the way the lock scripts do, and returns the number of subscribers that the server counted. */
 const PUBLISH_TEST_MESSAGE = `return redis.call('publish', ARGV[1], ARGV[2])`;
@@ -28,8 +35,8 @@ type SubscriptionState =
 /**
  * Keeps one channel subscribed on a dedicated connection, and knows whether its messages arrive.
  *
- * A load balancer can route the subscriber to another server than the command connection. A test message after each
- * reconnect of either one reveals this.
+ * A server can forbid scripts to publish, and a load balancer can route the subscriber to another server than the
+ * command connection. A test message after each reconnect of either one reveals this, and is repeated until one arrives.
  */
 export class Subscription {
     /** Resolves after the first attempt to subscribe, whatever its outcome. */
@@ -38,10 +45,13 @@ export class Subscription {
     readonly #onMessage: MessageHandler;
     readonly #publisher: RedisClient;
     readonly #createSubscriber: () => NodeClient | undefined;
-    #backoff = new Backoff(MAX_RECONNECT_DELAY_MS);
+    #backoff = new Backoff(MAX_RETRY_DELAY_MS);
     #state: SubscriptionState | 'closed' = 'inactive';
     #subscriber: NodeClient | undefined;
-    #reconnectTimer: NodeJS.Timeout | undefined;
+    #retryTimer: NodeJS.Timeout | undefined;
+    #failedAttempts = 0;
+    /** Ends the wait for the latest test message. */
+    #endTest: ((hasArrived: boolean) => void) | undefined;
 
     /**
      * @param publisher the command connection
@@ -68,6 +78,11 @@ export class Subscription {
         return this.#state === 'direct';
     }
 
+    /** Whether several attempts in a row have delivered no message. They continue. */
+    get hasFailed(): boolean {
+        return !this.isActive && this.#failedAttempts >= MAX_FAILED_ATTEMPTS;
+    }
+
     /** The current client, for stall detection. */
     get client(): NodeClient | undefined {
         return this.#subscriber;
@@ -75,7 +90,7 @@ export class Subscription {
 
     /** Connects and subscribes. Resolves after this attempt, whatever its outcome, and retries in the background. */
     async #connect(): Promise<void> {
-        stopTimer(this.#reconnectTimer);
+        stopTimer(this.#retryTimer);
         const subscriber = this.#createSubscriber();
         this.#subscriber = subscriber;
         if (subscriber === undefined) return this.#onDisconnected();
@@ -85,6 +100,7 @@ export class Subscription {
         subscriber.on('end', () => subscriber === this.#subscriber && this.#onDisconnected());
         subscriber.on('message', (_channel: string, message: string) => {
             if (this.#state === 'unconfirmed') this.#setState('relayed');
+            this.#endTest?.(true);
             if (message !== TEST_MESSAGE) this.#onMessage(message);
         });
         await this.#subscribe(subscriber);
@@ -100,13 +116,15 @@ export class Subscription {
     /** Must be called when the command connection has recovered, possibly on another server. */
     onPublisherRestored(): void {
         if (this.#state === 'closed') return;
+        this.#failedAttempts = 0;
         if (this.#subscriber === undefined) void this.#connect();
         else if (this.#state !== 'inactive') void this.#confirm(this.#subscriber);
     }
 
     close(): void {
         this.#state = 'closed';
-        stopTimer(this.#reconnectTimer);
+        stopTimer(this.#retryTimer);
+        this.#endTest?.(false);
         this.#subscriber?.disconnect();
         this.#subscriber = undefined;
     }
@@ -119,23 +137,45 @@ export class Subscription {
             subscriber.disconnect();
             return;
         }
-        this.#backoff = new Backoff(MAX_RECONNECT_DELAY_MS);
+        this.#backoff = new Backoff(MAX_RETRY_DELAY_MS);
         await this.#confirm(subscriber);
     }
 
     /** Finds out how messages reach the subscriber. */
     async #confirm(subscriber: NodeClient): Promise<void> {
         if (subscriber !== this.#subscriber) return;
-        if (isClusterClient(this.#publisher)) return this.#setState('relayed');
         this.#setState('unconfirmed');
-        const count = await this.#publisher.eval(PUBLISH_TEST_MESSAGE, 0, this.#channel, TEST_MESSAGE).catch(() => 0);
-        if (subscriber === this.#subscriber && Number(count) > 0) this.#setState('direct');
+        await this.#sendTestMessage(subscriber);
+    }
+
+    async #sendTestMessage(subscriber: NodeClient): Promise<void> {
+        stopTimer(this.#retryTimer);
+        this.#endTest?.(false);
+        const arrival = new Promise<boolean>((resolve) => (this.#endTest = resolve));
+        const thisTest = this.#endTest;
+        const reply = await this.#publisher
+            .eval(PUBLISH_TEST_MESSAGE, 0, this.#channel, TEST_MESSAGE)
+            .then(Number, (error: unknown) => classifyFailure(error, '', 'open').code);
+        const hasArrived = typeof reply === 'number' && (await waitAtMost(arrival, DELIVERY_TIMEOUT_MS));
+        if (subscriber !== this.#subscriber || thisTest !== this.#endTest) return;
+        // An outage, such as a server that is still loading, says nothing about its notifications.
+        if (reply === 'CONNECTION_FAILED') this.#failedAttempts = 0;
+        if (!hasArrived) return this.#retryLater(() => this.#sendTestMessage(subscriber));
+        this.#failedAttempts = 0;
+        // In a Cluster, the count is that of a random node, which says nothing about the node of a key.
+        if (reply > 0 && !isClusterClient(this.#publisher)) this.#setState('direct');
+    }
+
+    #retryLater(attempt: () => Promise<void>): void {
+        this.#failedAttempts += 1;
+        stopTimer(this.#retryTimer);
+        this.#retryTimer = startTimer(this.#backoff.nextDelay(), () => void attempt());
     }
 
     #onDisconnected(): void {
         if (this.#state === 'closed') return;
         this.#subscriber = undefined;
-        this.#reconnectTimer = startTimer(this.#backoff.nextDelay(), () => void this.#connect());
+        this.#retryLater(() => this.#connect());
         this.#setState('inactive');
     }
 
