@@ -51,6 +51,10 @@ const BAD_CREDENTIALS = /NOAUTH|WRONGPASS|invalid password/;
 const MISSING_PERMISSION = /NOPERM|ACL failure|can't (run|access|publish)/;
 const WRONG_TOPOLOGY = /^(MOVED|CROSSSLOT)|cluster support disabled|unknown command .?(sentinel|cluster)/i;
 const BAD_DATABASE = /DB index|SELECT is not allowed/;
+/** Neither reply names the command. The server has disabled it in scripts, or altogether. */
+const FORBIDDEN_IN_SCRIPT = /not allowed (from|in) (lua )?script|unknown (\w+ )?command called from/i;
+/** Alibaba Cloud checks the text of a script, and accepts no variable as a key. */
+const LITERAL_KEYS_DEMANDED = /bad lua script for redis cluster/;
 /** Excludes DNS errors, which quote the host name. */
 const BAD_CERTIFICATE = /^(?!.*getaddrinfo).*(certificate|altnames|unknown ca)/is;
 
@@ -61,16 +65,27 @@ const PERMANENT = [
     WRONG_TOPOLOGY,
     BAD_DATABASE,
     BAD_CERTIFICATE,
+    FORBIDDEN_IN_SCRIPT,
+    LITERAL_KEYS_DEMANDED,
     /WRONGTYPE|unknown command|^DENIED/,
 ];
+
+const REQUIREMENTS_HINT =
+    'the server must allow TIME in scripts, and meet the other server requirements in docs/configuration.md';
 
 /** The remedy for each cause. The first match applies. */
 const HINTS: readonly (readonly [pattern: RegExp, hint: string])[] = [
     [/^no Sentinel .*(NOAUTH|WRONGPASS|NOPERM)/, 'see sentinel_credential.username and sentinel_credential.password'],
     [BAD_CREDENTIALS, 'see credential.username and credential.password'],
+    [
+        /can't run this command/,
+        'scripts need TIME and the other commands of the ACL permissions in docs/configuration.md',
+    ],
     [MISSING_PERMISSION, 'see the ACL permissions in docs/configuration.md'],
     [WRONG_TOPOLOGY, 'see options.topology'],
     [/unknown command .?eval/i, 'the server must allow Lua scripts; if it is a Sentinel, see options.topology'],
+    [FORBIDDEN_IN_SCRIPT, REQUIREMENTS_HINT],
+    [LITERAL_KEYS_DEMANDED, 'the server must allow scripts to keep keys in variables: set script_check_enable to 0'],
     [BAD_DATABASE, 'see options.db_num'],
     [BAD_CERTIFICATE, 'see options.tls'],
     [/^no Sentinel reported a primary$|No such master/, 'see options.sentinel_name'],
@@ -150,6 +165,8 @@ export function classifyFailure(error: unknown, address: string, phase: Connecti
     let hint = HINTS.find(([pattern]) => pattern.test(reason))?.[1];
     if (isRerouting) hint = 'if this outlasts a failover, see options.topology';
     if (phase !== 'open' && POSSIBLE_TLS_MISMATCH.test(reason)) hint ??= TLS_HINT;
+    // Services word their restrictions in many ways.
+    if (phase === 'opening' && isRefusal && isTransient) hint ??= REQUIREMENTS_HINT;
     // The client's own connect timeout also covers a TLS handshake that is never answered.
     if (phase !== 'open' && reason.includes('ETIMEDOUT')) hint = `${hint}, and ${TLS_HINT}`;
 

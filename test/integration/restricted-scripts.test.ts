@@ -1,6 +1,9 @@
 import { assert } from 'chai';
+import { isTransientError } from '../../src';
 import { runCli, writeConfig } from '../cli/Cli';
+import { assertRejects } from '../support/assertRejects';
 import { openConnection } from '../support/connections';
+import { openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { startShardingProxy } from '../support/shardingProxy';
@@ -11,6 +14,8 @@ import { waitFor } from '../support/waitFor';
 
 const MISSING_NOTIFICATIONS = /^warn .*No notifications arrive from Redis at 127.* poll every 10 ms/;
 const FAST_POLLS = { 'options.retry_timeout': 10 };
+/** An `open` that waits for it fails the test. */
+const LONG_CONNECT_TIMEOUT = { 'options.connect_timeout': 600_000 };
 
 suite('A server that restricts scripts', () => {
     /** Returns the warnings of a client whose waiters have polled often. */
@@ -89,5 +94,42 @@ suite('A server that restricts scripts', () => {
         await connection.subscribe('channel', () => undefined);
         await waitFor(() => proxy.rejectedScripts > 3);
         assert.isFalse(connection.hasSubscriptionFailed);
+    });
+
+    suite('open fails at once, and names the requirement', () => {
+        async function assertRefused(settings: Settings, remedy: RegExp): Promise<void> {
+            const error = await assertRejects(openLock({ ...settings, ...LONG_CONNECT_TIMEOUT }), 'SERVER_REFUSED');
+            assert.match(error.message, remedy);
+            assert.isFalse(isTransientError(error));
+        }
+
+        test('if TIME is disabled', async () => {
+            const server = await RedisServer.start([], 'rename-command TIME ""');
+            await assertRefused(server.settings, /must allow TIME in scripts/);
+        });
+
+        test('if an ACL denies TIME', async () => {
+            const server = await RedisServer.start();
+            await server.client.call('acl', 'setuser', 'default', '-time');
+            await assertRefused(server.settings, /\btime\b.*ACL permissions/i);
+        });
+
+        for (const [reply, remedy] of [
+            ['ERR This Redis command is not allowed from script', /must allow TIME in scripts/],
+            ['ERR bad lua script for redis cluster, keys must come from the KEYS array', /script_check_enable to 0/],
+        ] as const) {
+            test(`for "${reply}"`, async () => {
+                const proxy = await TcpProxy.start((await RedisServer.start()).port);
+                proxy.rejectScripts(reply);
+                await assertRefused(proxy.settings, remedy);
+            });
+        }
+    });
+
+    test('open refers to the requirements after retrying an unknown refusal', async () => {
+        const proxy = await TcpProxy.start((await RedisServer.start()).port);
+        proxy.rejectScripts('ERR operation denied');
+        const opening = openLock({ ...proxy.settings, 'options.connect_timeout': 1000 });
+        assert.match((await assertRejects(opening, 'SERVER_REFUSED')).message, /denied.*TIME.*server requirements/);
     });
 });
