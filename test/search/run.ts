@@ -4,7 +4,7 @@
  *
  *     npm run search -- [extra steps | mutant]
  *
- * Each extra step deepens the scenarios that have a finite depth (see scenarios.ts), and takes two to five times as
+ * Each extra step deepens the scenarios that have a finite depth (see scenarios.ts), and takes about twice as
  * long. A negative number shortens them. With a mutant (see mutants.ts), it prints the schedule that exposes that one.
  */
 import { MUTANT_DEPTH, MUTANTS } from './mutants';

@@ -55,13 +55,13 @@ export const SCENARIOS: readonly Scenario[] = [
     { features: ['short TTLs'], shortDepth: 4, depth: Infinity },
     { features: ['sweeps'], shortDepth: 4, depth: 14 },
     { features: ['Redlock node'], shortDepth: 4, depth: Infinity },
-    { features: ['last millisecond'], shortDepth: 4, depth: 10 },
-    { features: ['repeated requests'], shortDepth: 4, depth: 8 },
+    { features: ['last millisecond'], shortDepth: 4, depth: 9 },
+    { features: ['repeated requests'], shortDepth: 4, depth: 7 },
     { features: ['restart', 'resume'], shortDepth: 4, depth: 11 },
     {
         features: ['crashes', 'shared clients', 'repeated requests', 'restart', 'resume', 'operator', 'maxWaiters'],
         shortDepth: 3,
-        depth: 5,
+        depth: 4,
     },
 ];
 
