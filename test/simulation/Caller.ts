@@ -1,4 +1,6 @@
+import { isContextObject, traceIdOf } from '../../src/context';
 import { errorCode } from '../../src/errors';
+import { isTransientError } from '../../src/index';
 import type { AcquireOptions, Lease, LockContext, RedisLock } from '../../src/index';
 import type { InvariantChecker } from './InvariantChecker';
 import type { Claim } from './ReportChecker';
@@ -10,15 +12,29 @@ export const KEYS = ['a', 'b'];
 const TTLS_MS = [200, 500, MAX_TTL_MS];
 const OPERATIONS = ['acquire', 'tryAcquire', 'withLock', 'withLock', 'campaign', 'resume', 'ILock', 'ILock'] as const;
 /** The share of calls that request all keys, among those that can. */
-const MULTI_KEY_SHARE: Record<Workload, number> = { mixed: 0.2, singleKey: 0, multiKey: 0.6, jobs: 0, privateKeys: 0 };
+const MULTI_KEY_SHARE: Record<Workload, number> = {
+    mixed: 0.2,
+    singleKey: 0,
+    multiKey: 0.6,
+    jobs: 0,
+    privateKeys: 0,
+    nested: 0.5,
+    impatient: 0,
+    races: 0,
+    saturated: 0.3,
+};
 /** How often a worker tries to resume its lock while the calls fail. */
 const MAX_RESUME_ATTEMPTS = 30;
 const NESTED_METHODS = ['acquire', 'tryAcquire', 'withLock'] as const;
-/** The errors that a call may end with when faults are injected. */
-const FAULT_CODES = new Set(['CLOSED', 'CONNECTION_FAILED', 'LOCK_LOST', 'NO_QUORUM']);
+/** Besides transient errors, a call may end with these when faults are injected. */
+const FAULT_CODES = new Set(['CLOSED', 'LOCK_LOST']);
+/** Several times the initial patience of a multi-key call. */
+const SATURATING_HOLD_MS = 500;
 
 /** The parameters of one acquiring call. */
 interface Request {
+    /** A trace id that tells the call's holder ids from all others, or an enclosing lease. */
+    readonly context: LockContext;
     readonly keys: string | readonly string[];
     /** How many holders the lock admits. */
     readonly limit: number;
@@ -56,12 +72,58 @@ export class Caller {
     }
 
     async run(): Promise<void> {
-        const { random, time } = this.#simulator;
-        for (let round = random.between(1, 4); round > 0; round -= 1) {
+        const { random, time, workload } = this.#simulator;
+        if (workload === 'saturated') return this.#saturate();
+        for (let round = random.between(1, workload === 'impatient' ? 12 : 4); round > 0; round -= 1) {
             while (!(await this.#completes(this.#runOperation()))) await time.sleep(100);
-            await time.sleep(random.between(0, 500));
+            await time.sleep(random.between(0, workload === 'impatient' ? 20 : 500));
         }
         await Promise.all(this.#nestedCalls);
+    }
+
+    /** Tries a key once, and again after each error. Resolves to whether it ever got the lock. */
+    async race(key: string): Promise<boolean> {
+        let hasWon = false;
+        const tryOnce = async (): Promise<void> => {
+            await this.#lock.open(null);
+            await this.#holdFor(50, 'tryAcquire', this.#request(key, 1, {}), () => (hasWon = true));
+        };
+        while (!(await this.#completes(tryOnce()))) await this.#simulator.time.sleep(100);
+        return hasWon;
+    }
+
+    /** Takes the same keys back to back, for as long as one of the early multi-key calls has not been served. */
+    async #saturate(): Promise<void> {
+        const { faultsEndAt, random, time, workload } = this.#simulator;
+        const keys = random.chance(MULTI_KEY_SHARE[workload]) ? KEYS : random.pick(KEYS);
+        const holdOnce = async (): Promise<void> => {
+            await this.#lock.open(null);
+            await this.#holdFor(SATURATING_HOLD_MS, 'withLock', this.#request(keys, 1, { timeout: Infinity }));
+        };
+        do {
+            if (!(await this.#completes(holdOnce()))) await time.sleep(100);
+        } while (time.now < faultsEndAt || this.#checker.progress.hasMultiKeyWaitBefore(faultsEndAt));
+    }
+
+    /** Runs a critical section that does nothing but last. */
+    #holdFor(
+        durationMs: number,
+        method: (typeof NESTED_METHODS)[number],
+        request: Request,
+        onGrant?: () => unknown,
+    ): Promise<void> {
+        return this.#callWith(method, request, async (lease) => {
+            onGrant?.();
+            const section = this.#beginSection(lease, request);
+            await this.#simulator.time.sleep(durationMs);
+            section.finish();
+        });
+    }
+
+    #request(keys: Request['keys'], limit: number, options: AcquireOptions): Request {
+        const { random, time } = this.#simulator;
+        const context = `call${random.between(0, 1e9)}`;
+        return { context, keys, limit, options: { ...limitOptions(limit), ...options }, requestedAt: time.now };
     }
 
     /** Reports unexpected errors, and returns false if the operation failed and should be retried. */
@@ -72,7 +134,7 @@ export class Caller {
         } catch (error) {
             const code = errorCode(error);
             if (code === 'LOCK_TIMEOUT' || code === 'LOCK_ABORTED') return true;
-            if (this.#simulator.faultLevel === 'none' || !FAULT_CODES.has(code)) {
+            if (this.#simulator.faultLevel === 'none' || !(isTransientError(error) || FAULT_CODES.has(code))) {
                 this.#checker.reportViolation(`unexpected ${(error as Error).stack}`);
             }
             return false;
@@ -88,17 +150,23 @@ export class Caller {
         if (method === 'campaign') return this.#withClaim(request, () => this.#campaign(request));
         if (method === 'reuse') return this.#reusePrivateKey(request.limit);
         if (method === 'resume') return this.#handOver();
+        if (method === 'giveUpEarly') return this.#giveUpEarly(request.limit);
         if (method === 'ILock') {
-            const plainRequest = { ...request, keys: random.pick(KEYS), options: { timeout: request.options.timeout } };
+            // Every operation has its own context object, but they all share one trace id.
+            const ownContext = { get: (name: string) => (name === 'trace_id' ? 'request' : undefined) };
+            const context: LockContext = random.pick([null, 'request', ownContext, ownContext]);
+            const options = { timeout: request.options.timeout };
+            const plainRequest = { ...request, context, keys: random.pick(KEYS), limit: 1, options };
             return this.#withClaim(plainRequest, (claim) => this.#useILock(plainRequest, claim));
         }
-        return this.#callWith(method, null, request, (lease) => this.#criticalSection(lease, request));
+        return this.#callWith(method, request, (lease) => this.#criticalSection(lease, request));
     }
 
-    #randomOperation(): (typeof OPERATIONS)[number] | 'reuse' {
+    #randomOperation(): (typeof OPERATIONS)[number] | 'reuse' | 'giveUpEarly' {
         const { random, servers, workload } = this.#simulator;
         const canResume = servers.length === 1;
         if (workload === 'privateKeys' && random.chance(0.7)) return 'reuse';
+        if (workload === 'impatient' && random.chance(0.95)) return 'giveUpEarly';
         if (workload === 'jobs' && canResume && random.chance(0.6)) return 'resume';
         return random.pick(OPERATIONS.filter((name) => name !== 'resume' || canResume));
     }
@@ -108,8 +176,8 @@ export class Caller {
         const controller = new AbortController();
         if (random.chance(0.1)) time.after(random.between(0, 2000), () => controller.abort());
         const options = {
-            ...limitOptions(limit),
             timeout: random.pick([Infinity, Infinity, Infinity, Infinity, 0, random.between(1, 1000)]),
+            maxWaiters: random.chance(0.1) ? random.between(1, 3) : Infinity,
             ttl: random.pick(TTLS_MS),
             autoRenew: faultLevel === 'none' || random.chance(0.7),
             minHoldTime: random.chance(0.2) ? random.between(1, 1000) : 0,
@@ -117,34 +185,32 @@ export class Caller {
             signal: controller.signal,
         };
         const keys = random.chance(MULTI_KEY_SHARE[workload]) ? KEYS : random.pick(KEYS);
-        return { keys, limit, options, requestedAt: time.now };
+        return this.#request(keys, limit, options);
     }
 
     /** Runs the callback under a lock that it takes with the given method. */
     #callWith(
         method: (typeof NESTED_METHODS)[number],
-        context: LockContext,
         request: Request,
         callback: (lease: Lease) => Promise<void>,
     ): Promise<void> {
-        const { keys, options } = request;
+        const { context, keys, options } = request;
         return this.#withClaim(request, async (claim) => {
-            if (method === 'withLock') return this.#callWithLock(context, request, callback);
-            const lease = await this.#lock[method](context, keys, options);
+            if (method === 'withLock') return this.#callWithLock(request, callback);
+            const lease = await this.#waitFor(request, this.#lock[method](context, keys, options));
             if (lease === null) return this.#checker.reports.checkContention(claim);
             await callback(lease);
             await this.#release(lease);
         });
     }
 
-    async #callWithLock(
-        context: LockContext,
-        { keys, options }: Request,
-        callback: (lease: Lease) => Promise<void>,
-    ): Promise<void> {
+    async #callWithLock(request: Request, callback: (lease: Lease) => Promise<void>): Promise<void> {
+        const { context, keys, options } = request;
+        const endWait = this.#beginWait(request);
         let leaseHeldToTheEnd: Lease | undefined;
         try {
             await this.#lock.withLock(context, keys, options, async (lease) => {
+                endWait();
                 await callback(lease);
                 if (lease.isHeld()) leaseHeldToTheEnd = lease;
             });
@@ -152,7 +218,17 @@ export class Caller {
             const isLost = errorCode(error) === 'LOCK_LOST';
             if (isLost && leaseHeldToTheEnd !== undefined) this.#checker.reports.checkLoss(leaseHeldToTheEnd);
             throw error;
+        } finally {
+            endWait();
         }
+    }
+
+    #beginWait({ keys, limit }: Request): () => void {
+        return this.#checker.progress.beginWait([keys].flat(), limit);
+    }
+
+    #waitFor<T>(request: Request, acquiring: Promise<T>): Promise<T> {
+        return acquiring.finally(this.#beginWait(request));
     }
 
     async #release(lease: Lease): Promise<void> {
@@ -160,8 +236,14 @@ export class Caller {
         if (!(await lease.release()) && wasHeld) this.#checker.reports.checkLoss(lease);
     }
 
-    #withClaim<T>({ keys, options, requestedAt }: Request, call: (claim: Claim) => Promise<T>): Promise<T> {
-        const terms = { keys: [keys].flat(), owner: options.owner, isResumption: false, requestedAt };
+    #withClaim<T>({ context, keys, options, requestedAt }: Request, call: (claim: Claim) => Promise<T>): Promise<T> {
+        const terms = {
+            keys: [keys].flat(),
+            traceId: traceIdOf(context),
+            owner: options.owner,
+            isResumption: false,
+            requestedAt,
+        };
         return this.#checker.reports.withClaim(terms, call);
     }
 
@@ -173,35 +255,58 @@ export class Caller {
         } = request;
         const options = { ...limitOptions(limit), owner, signal, ttl };
         let { requestedAt } = request;
-        const election = this.#lock.campaign(null, request.keys, options, async (lease) => {
+        let endWait = this.#beginWait(request);
+        let hasLeft = false;
+        const resignLater = (): void =>
+            void time.after(random.between(0, 2000), () => {
+                hasLeft = true;
+                void election.resign();
+            });
+        // A candidate that stays until it is elected shows whether the election outlasts the faults.
+        const staysUntilElected = random.chance(0.3);
+        const election = this.#lock.campaign(request.context, request.keys, options, async (lease) => {
+            endWait();
+            if (staysUntilElected) resignLater();
             const section = this.#beginSection(lease, { ...request, options, requestedAt });
             const endTerm = (): void => {
                 section.finish();
                 // The wait for the next term starts when this one ends.
                 requestedAt = time.now;
+                endWait = this.#beginWait(request);
             };
             if (random.chance(0.7)) return endTerm;
             await time.sleep(random.between(0, 200));
             endTerm();
+            hasLeft = true;
             await this.#release(lease);
             return undefined;
         });
-        time.after(random.between(0, 2000), () => void election.resign());
-        await election.done;
+        if (!staysUntilElected) resignLater();
+        await election.done.catch(() => undefined);
+        endWait();
+        const wasClosed = (time.machine?.closedAt ?? 0) >= request.requestedAt || !this.#lock.isOpen();
+        if (!hasLeft && !signal?.aborted && !wasClosed) {
+            this.#checker.reportViolation(
+                `a live candidate left the election for lock ${[request.keys].flat().join()}`,
+            );
+        }
+    }
+
+    /** Gives up about when the retention of the callers ahead ends, which the server notices only with a poll. */
+    #giveUpEarly(limit: number): Promise<void> {
+        const { random, time } = this.#simulator;
+        const controller = new AbortController();
+        if (random.chance(0.5)) time.after(random.between(10, 60), () => controller.abort());
+        const options = { timeout: random.between(10, 100), minHoldTime: 20, signal: controller.signal };
+        return this.#holdFor(random.between(0, 5), 'withLock', this.#request('a', limit, options));
     }
 
     /** Locks a key that no other caller uses, twice in a row. Only the caller's own earlier calls can be in its way. */
     async #reusePrivateKey(limit: number): Promise<void> {
         const { random, time } = this.#simulator;
         const keys = `private${random.next()}`;
-        const tryOnce = (): Promise<void> => {
-            const request = { keys, limit, options: limitOptions(limit), requestedAt: time.now };
-            return this.#callWith('tryAcquire', null, request, async (lease) => {
-                const section = this.#beginSection(lease, request);
-                await time.sleep(random.between(0, 200));
-                section.finish();
-            });
-        };
+        const tryOnce = (): Promise<void> =>
+            this.#holdFor(random.between(0, 200), 'tryAcquire', this.#request(keys, limit, {}));
         for (let round = 0; round < 2; round += 1) {
             while (!(await this.#completes(tryOnce()))) {
                 if (!this.#lock.isOpen()) return;
@@ -212,7 +317,7 @@ export class Caller {
 
     /** Takes a lock for a job, and delivers that job twice. At most one delivery may resume the lock. */
     #handOver(): Promise<void> {
-        const { random, time } = this.#simulator;
+        const { random } = this.#simulator;
         const key = random.pick(KEYS);
         const options = {
             owner: `job${random.next()}`,
@@ -220,9 +325,9 @@ export class Caller {
             timeout: Infinity,
             ttl: random.pick(TTLS_MS),
         };
-        const request = { keys: key, limit: 1, options, requestedAt: time.now };
+        const request = this.#request(key, 1, options);
         return this.#withClaim(request, async () => {
-            const original = await this.#lock.acquire(null, key, options);
+            const original = await this.#waitFor(request, this.#lock.acquire(request.context, key, options));
             await this.#deliverTwice(original, options.owner, request);
         });
     }
@@ -236,18 +341,22 @@ export class Caller {
         section.handles.length = 0;
         reports.dispossess(original.holderId);
         let resumeCount = 0;
+        const traceId = `job-of-${traceIdOf(request.context)}`;
         const runJob = (lock: RedisLock): Promise<void> =>
-            reports.withClaim({ keys: [key], owner, isResumption: true, requestedAt: time.now }, async (claim) => {
-                const lease = await lock.resume(null, key, owner, { ttl: random.pick(TTLS_MS) });
-                if (lease === null) {
-                    if (resumeCount === 0) reports.checkRefusedResume(claim, original);
-                    return;
-                }
-                resumeCount += 1;
-                if (resumeCount > 1) reports.checkSecondResume(key, owner);
-                await this.#criticalSection(lease, { ...request, options: {} });
-                await this.#release(lease);
-            });
+            reports.withClaim(
+                { keys: [key], traceId, owner, isResumption: true, requestedAt: time.now },
+                async (claim) => {
+                    const lease = await lock.resume(traceId, key, owner, { ttl: random.pick(TTLS_MS) });
+                    if (lease === null) {
+                        if (resumeCount === 0) reports.checkRefusedResume(claim, original);
+                        return;
+                    }
+                    resumeCount += 1;
+                    if (resumeCount > 1) reports.checkSecondResume(key, owner);
+                    await this.#criticalSection(lease, { ...request, options: {} });
+                    await this.#release(lease);
+                },
+            );
         const deliveries = [this.#deliver(runJob), this.#deliver(runJob)];
         // Awaiting a promise of another machine would continue this code on that machine.
         while (resumeCount === 0 && deliveries.some((isPending) => isPending())) await time.sleep(20);
@@ -305,7 +414,7 @@ export class Caller {
         // Only the client that issued a lease recognizes it, and a resumed one may come from another machine.
         const canNest = time.machine !== null && this.#peers.get(time.machine) === this.#lock;
         const nestedCall =
-            canNest && random.chance(0.3)
+            canNest && random.chance(this.#simulator.workload === 'nested' ? 0.8 : 0.3)
                 ? this.#completes(
                       this.#checker.reports.keepInUse(lease, this.#callNested(lease, request.limit, section)),
                   )
@@ -330,8 +439,10 @@ export class Caller {
         if (isReentrant && wasHeld && limit === 1 && random.chance(0.3)) {
             return this.#reenterILock(outer, key, outerSection);
         }
-        const request = { keys: key, limit, options: { ...limitOptions(limit), timeout: 300 }, requestedAt: time.now };
-        await this.#callWith(random.pick(NESTED_METHODS), outer, request, async (nested) => {
+        // Callers that nest in one order cannot deadlock, even if it is not that of a multi-key call. Others must time out.
+        const timeout = key === 'a' && random.chance(0.7) ? Infinity : 300;
+        const request = { ...this.#request(key, limit, { timeout }), context: outer };
+        await this.#callWith(random.pick(NESTED_METHODS), request, async (nested) => {
             if (isReentrant && !wasHeld) this.#checker.reportViolation(`a lost lease re-entered lock ${key}`);
             if (isReentrant !== (nested.holderId === outer.holderId)) {
                 this.#checker.reportViolation(`a nested call did not share the grant of lock ${key}`);
@@ -361,16 +472,16 @@ export class Caller {
     }
 
     /** Uses the methods of the toolkit's `ILock` interface. */
-    async #useILock({ options: { timeout }, requestedAt }: Request, claim: Claim): Promise<void> {
+    async #useILock(request: Request, claim: Claim): Promise<void> {
         const { isDisruptive, random, time } = this.#simulator;
         const [key = ''] = claim.keys;
-        // Every operation has its own context object, but they all share one trace id.
-        const ownContext = { get: (name: string) => (name === 'trace_id' ? 'request' : undefined) };
-        const context: LockContext = random.pick([null, 'request', ownContext, ownContext]);
+        const { context, options, requestedAt } = request;
         let isAcquired = false;
         try {
-            if (random.chance(0.5)) isAcquired = await this.#lock.tryAcquireLock(context, key, MAX_TTL_MS);
-            else isAcquired = await this.#lock.acquireLock(context, key, MAX_TTL_MS, timeout).then(() => true);
+            const acquiring = random.chance(0.5)
+                ? this.#lock.tryAcquireLock(context, key, MAX_TTL_MS)
+                : this.#lock.acquireLock(context, key, MAX_TTL_MS, options.timeout).then(() => true);
+            isAcquired = await this.#waitFor(request, acquiring);
             if (!isAcquired) return this.#checker.reports.checkContention(claim);
             // If the reply can be arbitrarily old, the caller can only count the TTL from the start of its call.
             const isHeld = (): boolean => !isDisruptive || time.now < requestedAt + MAX_TTL_MS;
@@ -379,7 +490,7 @@ export class Caller {
             finish();
         } finally {
             // After a failure, releasing with a shared context could free the lock of another caller.
-            if (isAcquired || context === ownContext) await this.#lock.releaseLock(context, key);
+            if (isAcquired || isContextObject(context)) await this.#lock.releaseLock(context, key);
         }
     }
 }

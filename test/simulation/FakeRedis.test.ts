@@ -91,7 +91,14 @@ suite('FakeRedis', () => {
 suite('FakeSocket', () => {
     test('delivers the replies that arrive before a read as one chunk', async () => {
         const time = new VirtualTime();
-        const network = { time, latency: () => 1, readDelayMs: 0.5, scriptNames: new Map(), observer: undefined };
+        const network = {
+            time,
+            latency: () => 1,
+            readDelayMs: 0.5,
+            commandTimeoutMs: 0,
+            scriptNames: new Map(),
+            observer: undefined,
+        };
         const socket = new FakeSocket(network, new FakeServer(time, 'server', 0));
         const chunks: string[] = [];
         socket.on('data', (chunk: Buffer) => chunks.push(chunk.toString()));

@@ -9,7 +9,7 @@ interface Connection {
     readonly machine: Machine | null;
     readonly openedAt: number;
     readonly closedAt: number;
-    readonly destroyed: boolean;
+    readonly wasBroken: boolean;
     reset(): void;
     delay(direction: 'requests' | 'replies', delayMs: number): void;
 }
@@ -68,6 +68,8 @@ export class FakeServer {
     readonly beforeScript = new Ambushes<[call: ScriptCall]>();
     /** These strike when a script has run, before its reply is sent. */
     readonly afterScript = new Ambushes<[call: ScriptCall, reply: Reply]>();
+    /** While it is set, every script gets this error reply instead of running. */
+    scriptError: Error | undefined;
     /** Its replica and the link to it, if it has ever had one. */
     replica: FakeServer | undefined;
     link: ReplicationLink | undefined;

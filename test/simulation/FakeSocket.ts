@@ -10,10 +10,15 @@ export interface Network {
     latency(messagesAhead: number): number;
     /** How long a reply waits in the client's socket before it is read, together with all that have arrived by then. */
     readonly readDelayMs: number;
+    /** A client gives up a connection that has been silent for this long, or a quarter longer. */
+    readonly commandTimeoutMs: number;
     /** The name of each script of the lock, by SHA and by source. */
     readonly scriptNames: ReadonlyMap<string, string>;
     readonly observer: ServerObserver | undefined;
 }
+
+/** A message that takes longer has been held up by a fault, and is waiting for its retransmission. */
+const MAX_NORMAL_LATENCY_MS = 1.1;
 
 /** One direction of a connection. */
 interface Direction {
@@ -27,6 +32,8 @@ export class FakeSocket extends EventEmitter {
     destroyed = false;
     /** When the client learned that the connection is closed. */
     closedAt = Infinity;
+    /** Whether it was closed by a fault, as opposed to the client. */
+    wasBroken = false;
     bytesRead = 0;
     readonly remotePort = 6379;
     /** Whether all data is silently dropped, in both directions. */
@@ -42,6 +49,8 @@ export class FakeSocket extends EventEmitter {
     readonly #backlog: string[][] = [];
     /** The replies and messages that the server has sent but the client has not yet read. */
     readonly #unread: { data: string; arrivalAt: number }[] = [];
+    /** The requests that would arrive after this time are lost, because the client has reset the connection. */
+    #lastDeliveryAt = Infinity;
     #isBlockedByWait = false;
     /** The server's replication offset after the last write on this connection. */
     #writeOffset = 0;
@@ -53,7 +62,9 @@ export class FakeSocket extends EventEmitter {
         this.#time = network.time;
         this.machine = this.#time.machine;
         this.openedAt = this.#time.now;
-        this.#time.after(network.latency(0), () => {
+        const latency = network.latency(0);
+        if (latency > MAX_NORMAL_LATENCY_MS) this.machine?.disturb(this.openedAt + latency);
+        this.#time.after(latency, () => {
             this.connecting = false;
             if (this.machine?.isOffline || server.machine.isOffline) this.destroy(new Error('connect ECONNREFUSED'));
             else if (!this.destroyed) this.emit('connect');
@@ -65,7 +76,10 @@ export class FakeSocket extends EventEmitter {
     }
 
     write(data: string): boolean {
-        this.#transmit(this.#requests, this.server.machine, () => this.#serve(data));
+        const serve = (): void => {
+            if (arrivalAt <= this.#lastDeliveryAt) this.#serve(data);
+        };
+        const arrivalAt = this.#transmit(this.#requests, this.server.machine, serve);
         return true;
     }
 
@@ -73,10 +87,11 @@ export class FakeSocket extends EventEmitter {
         this.destroy();
     }
 
-    /** Closes the connection. Requests in flight still reach the server. */
+    /** Closes the connection. Requests in flight still reach the server, because the kernel retransmits them. */
     destroy(error?: Error): void {
         if (this.destroyed) return;
         this.destroyed = true;
+        if (error !== undefined) this.machine?.disturb(this.#time.now);
         if (!this.isBlackholed) this.closeServerSide();
         const close = (): void => {
             this.closedAt = this.#time.now;
@@ -86,12 +101,15 @@ export class FakeSocket extends EventEmitter {
         this.#time.after(0, close, this.machine);
     }
 
+    /** Closes the connection, and discards the requests that are not yet on the wire. */
     resetAndDestroy(): void {
+        this.#lastDeliveryAt = this.#time.now + MAX_NORMAL_LATENCY_MS;
         this.destroy();
     }
 
     /** Breaks the connection. That is not the client's doing, so it bypasses the `destroy` that the client installs. */
     reset(): void {
+        this.wasBroken ||= !this.destroyed;
         FakeSocket.prototype.destroy.call(this, new Error('read ECONNRESET'));
     }
 
@@ -128,6 +146,7 @@ export class FakeSocket extends EventEmitter {
             const call = this.#toScriptCall(args);
             if (name === 'wait') this.#wait(Number(args[0]), Number(args[1]));
             else if (call === undefined) this.#send(encode(this.#execute(name, args)));
+            else if (this.server.scriptError !== undefined) this.#send(encode(this.server.scriptError));
             else if (this.server.beforeScript.spring(call)) this.#backlog.length = 0;
             else this.#runScript(call, name, args);
         }
@@ -187,8 +206,8 @@ export class FakeSocket extends EventEmitter {
     };
 
     #send(data: string): void {
-        this.#transmit(this.#replies, this.machine, () => this.#read(), this.#network.readDelayMs);
-        this.#unread.push({ data, arrivalAt: this.#replies.lastArrivalAt });
+        const arrivalAt = this.#transmit(this.#replies, this.machine, () => this.#read(), this.#network.readDelayMs);
+        this.#unread.push({ data, arrivalAt });
     }
 
     /** Emits all that has arrived as one chunk, whose replies ioredis settles before any of their continuations runs. */
@@ -200,15 +219,21 @@ export class FakeSocket extends EventEmitter {
         this.emit('data', Buffer.from(chunk));
     }
 
-    #transmit(direction: Direction, receiver: Machine | null, receive: () => void, readDelayMs = 0): void {
+    /** Returns the time at which the message arrives. */
+    #transmit(direction: Direction, receiver: Machine | null, receive: () => void, readDelayMs = 0): number {
         const arrivalAt = this.#time.now + this.#network.latency(direction.inFlight);
         direction.lastArrivalAt = Math.max(direction.lastArrivalAt, arrivalAt);
         direction.inFlight += 1;
+        const isLate = direction.lastArrivalAt > this.#time.now + MAX_NORMAL_LATENCY_MS;
+        if (isLate && !this.destroyed) this.machine?.disturb(direction.lastArrivalAt);
         const arrive = (): void => {
             direction.inFlight -= 1;
+            const noticedAt = this.#time.now + 1.25 * this.#network.commandTimeoutMs;
+            if (this.isBlackholed && !this.destroyed) this.machine?.disturb(noticedAt);
             receive();
         };
         this.#time.at(direction.lastArrivalAt + readDelayMs, arrive, receiver);
+        return direction.lastArrivalAt;
     }
 }
 

@@ -2,10 +2,9 @@ import { isLockError } from '../../src/index';
 import type { Lease } from '../../src/index';
 import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
 import { Ledger } from './Ledger';
+import { ProgressChecker } from './ProgressChecker';
 import { ReportChecker } from './ReportChecker';
-import type { Claim } from './ReportChecker';
-import { MAX_TTL_MS } from './Simulator';
-import type { FaultLevel, Simulator } from './Simulator';
+import type { Simulator } from './Simulator';
 import type { Machine } from './VirtualTime';
 
 /** A grant of one key, as its holder sees it. */
@@ -22,25 +21,12 @@ interface Grant {
     readonly isHeld: () => boolean;
 }
 
-interface Hold extends Grant {
+export interface Hold extends Grant {
     /** Null for a foreign client. */
     readonly machine: Machine | null;
     /** Infinity while the critical section is running. */
     endedAt: number;
 }
-
-/**
- * How long a key may remain unused while a caller waits for it. A crashed process blocks it for one TTL, and for
- * another second with each reservation. After a grace period, the rounding of the uptime and the retry backoff add to the wait.
- */
-const LIVENESS_BOUND_MS: Record<FaultLevel, number> = {
-    none: 200,
-    mild: 6500,
-    restarts: 3000,
-    network: Infinity,
-    failover: Infinity,
-    severe: Infinity,
-};
 
 /** The time within which a release takes effect, including its retries. */
 const RELEASE_BOUND_MS = 1500;
@@ -48,13 +34,14 @@ const RELEASE_BOUND_MS = 1500;
 /** The largest offset between a server clock and true time. */
 const MAX_SERVER_SKEW_MS = 5;
 
-/** Checks the safety, liveness and fairness of every grant, and records the first violation. */
+/** Checks the safety and fairness of every grant, and records the first violation of any checker. */
 export class InvariantChecker {
     violation: string | undefined;
     /** How many of the grants were accepted handoffs. */
     handoffCount = 0;
     readonly ledger: Ledger;
     readonly reports: ReportChecker;
+    readonly progress: ProgressChecker;
     /** Grants with a fencing token up to this value may have been revoked without their holder's knowledge. */
     #revokedUpTo = 0;
     /** The grace period after the most recent restart. */
@@ -65,7 +52,10 @@ export class InvariantChecker {
     constructor(simulator: Simulator) {
         this.#simulator = simulator;
         this.ledger = new Ledger(simulator.time);
-        this.reports = new ReportChecker(simulator, this.ledger, (message) => this.reportViolation(message));
+        const reportViolation = (message: string): void => this.reportViolation(message);
+        this.reports = new ReportChecker(simulator, this.ledger, reportViolation);
+        const history = { ledger: this.ledger, claims: this.reports.claims, holds: this.#holds };
+        this.progress = new ProgressChecker(simulator, history, reportViolation);
     }
 
     get grantCount(): number {
@@ -106,7 +96,6 @@ export class InvariantChecker {
         if (!this.#isRevoked(grant)) {
             const earlierHolds = this.#holds.filter((hold) => hold.key === key);
             this.#checkSuccession(grant, fencingToken, earlierHolds);
-            this.#checkLiveness(grant);
             this.#checkFairness(grant, fencingToken, earlierHolds);
         }
         const hold = { ...grant, machine: time.machine, endedAt: Infinity };
@@ -169,24 +158,6 @@ export class InvariantChecker {
         this.handoffCount += 1;
         if (poll.socket.closedAt * 1000 < fencingToken) {
             this.reportViolation(`a handoff of lock ${key} was accepted from a server that may have been deposed`);
-        }
-    }
-
-    #checkLiveness({ key, requestedAt }: Grant): void {
-        const { faultLevel, time } = this.#simulator;
-        const endOf = ({ endedAt, machine }: Hold | Claim): number => Math.min(endedAt, machine?.crashedAt ?? Infinity);
-        // A multi-key call keeps one key unused while it waits for another, so then all its keys count as one.
-        const multiKeyClaims = this.reports.claims.filter(
-            (claim) => claim.keys.length > 1 && claim.keys.includes(key) && endOf(claim) + MAX_TTL_MS > requestedAt,
-        );
-        const linkedKeys = new Set([key, ...multiKeyClaims.flatMap(({ keys }) => keys)]);
-        const endTimes = [
-            ...this.#holds.filter((hold) => linkedKeys.has(hold.key)).map(endOf),
-            ...multiKeyClaims.map(endOf).filter((endedAt) => endedAt !== Infinity),
-        ];
-        const idleSince = Math.max(requestedAt, this.#gracePeriod.endsAt, ...endTimes);
-        if (time.now - idleSince > LIVENESS_BOUND_MS[faultLevel]) {
-            this.reportViolation(`lock ${key} stayed unused while a caller was waiting`);
         }
     }
 

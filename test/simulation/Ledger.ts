@@ -29,7 +29,10 @@ class ServerRecord {
 
 /** The truth with which the clients' claims are compared: who had which key on which server, and when. */
 export class Ledger implements ServerObserver {
-    /** Calls that a broken connection delivered after a call from its successor. No client can order these. */
+    /**
+     * Calls that arrived after a call from the client's next connection, although theirs had been broken from outside.
+     * They stand for what a proxy has accepted, which no client can recall. A socket that the client gave up is no excuse.
+     */
     readonly overtakenCalls: ScriptCall[] = [];
     readonly #time: VirtualTime;
     readonly #records = new Map<FakeServer, ServerRecord>();
@@ -44,6 +47,15 @@ export class Ledger implements ServerObserver {
 
     tenures(server: FakeServer, key: string): readonly Tenure[] {
         return this.#recordOf(server).tenures.get(key) ?? [];
+    }
+
+    currentTenures(server: FakeServer, key: string): Tenure[] {
+        return this.tenures(server, key).filter(({ endsAt }) => endsAt > this.#time.now);
+    }
+
+    /** Every key that has been requested from the server. */
+    keys(server: FakeServer): Iterable<string> {
+        return this.#recordOf(server).tenures.keys();
     }
 
     /** The holder ids that the server may have although their clients have done everything to remove them. */
@@ -80,7 +92,7 @@ export class Ledger implements ServerObserver {
             const isHeld = ({ endsAt, holderId }: Tenure): boolean =>
                 holderId === args[0] && endsAt > this.#time.now + 1;
             for (const tenure of this.tenures(server, key).filter(isHeld)) tenure.wasReleased = true;
-        } else if (socket.destroyed && socket.openedAt < connectedAt) {
+        } else if (socket.wasBroken && socket.openedAt < connectedAt) {
             this.overtakenCalls.push(call);
             for (const holderId of holderIdsOf(call)) strays.add(holderId);
         }
@@ -91,7 +103,7 @@ export class Ledger implements ServerObserver {
             this.#recordOf(this.#failover.promoted).strays.add(holderId);
         }
         // A release can also grant the lock to a waiter.
-        for (const { holderId } of this.#currentTenures(server, key)) this.#splitHolderIds.add(holderId);
+        for (const { holderId } of this.currentTenures(server, key)) this.#splitHolderIds.add(holderId);
     }
 
     onFailover(deposed: FakeServer, promoted: FakeServer): void {
@@ -105,7 +117,7 @@ export class Ledger implements ServerObserver {
         const { strays, tenures } = this.#recordOf(server);
         for (const key of tenures.keys()) {
             const restored = this.#readHolders(server, key);
-            for (const tenure of this.#currentTenures(server, key)) {
+            for (const tenure of this.currentTenures(server, key)) {
                 tenure.wasLost ||= (restored.get(tenure.holderId) ?? 0) < tenure.endsAt;
                 restored.delete(tenure.holderId);
             }
@@ -120,7 +132,7 @@ export class Ledger implements ServerObserver {
     update(server: FakeServer, key: string): void {
         const { now } = this.#time;
         const expiries = this.#readHolders(server, key);
-        for (const tenure of this.#currentTenures(server, key)) {
+        for (const tenure of this.currentTenures(server, key)) {
             tenure.endsAt = expiries.get(tenure.holderId) ?? now;
             expiries.delete(tenure.holderId);
         }
@@ -130,10 +142,6 @@ export class Ledger implements ServerObserver {
         for (const [holderId, endsAt] of expiries) {
             history.push({ holderId, startedAt: now, endsAt, wasReleased: false, wasLost: false });
         }
-    }
-
-    #currentTenures(server: FakeServer, key: string): Tenure[] {
-        return this.tenures(server, key).filter(({ endsAt }) => endsAt > this.#time.now);
     }
 
     /** Returns the holder ids that hold or have reserved the key, with their expiry times. */

@@ -24,6 +24,8 @@ type Faults = Record<string, (target: Target) => unknown>;
 /** The longest time for which an unanswered request can still be in flight. */
 const MAX_REQUEST_DELAY_MS = 5000;
 
+const TRANSIENT_REPLIES = ['ERR internal error', 'LOADING Redis is loading', 'MOVED 1 server9:6379'];
+
 /** Injects random faults into a simulation. */
 export class Nemesis {
     readonly #simulator: Simulator;
@@ -64,7 +66,11 @@ export class Nemesis {
         if (random.chance(0.5)) {
             const failOverAt = random.between(10, windowMs);
             const lagsFrom = failOverAt - random.pick([0, random.between(0, 500)]);
-            time.after(lagsFrom, () => primary.link?.delay(windowMs), null);
+            const lag = (): void => {
+                primary.link?.delay(windowMs);
+                primary.machine.disturb(time.now + windowMs);
+            };
+            time.after(lagsFrom, lag, null);
             time.after(failOverAt, () => this.#failOver(primary), null);
             return;
         }
@@ -91,6 +97,10 @@ export class Nemesis {
             networkFaults['restartAfterLateGrant'] = ({ server }) => this.#restartAfterLateGrant(server);
         }
         if (servers.length === 1) Object.assign(networkFaults, this.#standbyFaults);
+        // A split vote is rare, so the simulations that can have one concentrate on it.
+        if (servers.length > 1 && this.#simulator.workload === 'races' && this.#simulator.random.chance(0.5)) {
+            return { delayRefusal: () => this.#delayCoordinatorsRefusal() };
+        }
         if (faultLevel === 'network') return networkFaults;
         if (faultLevel === 'failover') return { ...this.#networkFaults, ...this.#replicationFaults };
         const faults = { ...this.#mildFaults, ...networkFaults, ...this.#severeFaults };
@@ -121,6 +131,9 @@ export class Nemesis {
             this.#simulator.delay(machine, this.#simulator.random.pick(['requests', 'replies']), 1500),
         partition: ({ machine }) => this.#simulator.partition(machine),
         cutOff: ({ machine }) => this.#simulator.cutOff(machine),
+        dropPackets: ({ server }) => this.#dropPacketsAfterRelease(server),
+        failScripts: ({ server }) =>
+            this.#simulator.failScripts(server, this.#simulator.random.pick(TRANSIENT_REPLIES)),
         loseRequest: ({ server }) => server.beforeScript.add(this.#cutOffAt(['RELEASE', 'RELEASE', 'TRANSFER'])),
         loseReply: ({ server }) =>
             server.afterScript.add(this.#cutOffAt(['ACQUIRE', 'RELEASE', 'TRANSFER', 'TRANSFER'])),
@@ -144,12 +157,17 @@ export class Nemesis {
         relaySubscriber: ({ server }) =>
             this.#onStandby(server, (_poll, channel) => {
                 server.redis.relayedChannels.add(channel);
+                server.machine.disturb(this.#simulator.time.now + 500);
                 this.#simulator.time.after(500, () => server.redis.relayedChannels.delete(channel), null);
             }),
     };
 
     readonly #replicationFaults: Faults = {
-        lagReplica: ({ server }) => server.link?.delay(this.#simulator.random.between(10, 1000)),
+        lagReplica: ({ server }) => {
+            const lagMs = this.#simulator.random.between(10, 1000);
+            server.link?.delay(lagMs);
+            server.machine.disturb(this.#simulator.time.now + lagMs);
+        },
         resetStats: ({ server }) => server.redis.call('config', 'resetstat'),
     };
 
@@ -158,7 +176,10 @@ export class Nemesis {
         disruptClock: ({ machine }) => this.#simulator.disruptClock(machine),
         pauseServer: ({ server }) => this.#simulator.pause(server.machine),
         restartServers: () => this.#restartServers(),
-        deleteQueue: ({ key, server }) => server.redis.call('del', scriptKeysFor(key)[1]),
+        deleteQueue: ({ key, server }) => {
+            server.redis.call('del', scriptKeysFor(key)[1]);
+            server.machine.disturb(this.#simulator.time.now);
+        },
     };
 
     async #close(lock: RedisLock, machine: Machine): Promise<void> {
@@ -172,6 +193,30 @@ export class Nemesis {
         server.beforeScript.add(({ script, socket }) => {
             if (script === 'RELEASE') socket.reset();
             return script === 'RELEASE';
+        });
+    }
+
+    /** The next request of a client is retransmitted only after the client has given up its connection. */
+    #dropPacketsAfterRelease(server: FakeServer): void {
+        const { commandTimeoutMs, random, time } = this.#simulator;
+        server.afterScript.add(({ script, socket }) => {
+            if (script !== 'RELEASE') return false;
+            time.trace('fault strikes', socket.machine?.name, 'after', script);
+            socket.delay('requests', 1.25 * commandTimeoutMs + random.between(0, 2000));
+            return true;
+        });
+    }
+
+    /** A Redlock try that the coordinator refuses learns of it late, and meanwhile keeps the votes of the other nodes. */
+    #delayCoordinatorsRefusal(): void {
+        const { random, servers, time } = this.#simulator;
+        const [coordinator, ...others] = servers;
+        coordinator?.afterScript.add(({ args: [holderId], key, script, socket }, reply) => {
+            const votes = others.filter(({ redis }) => redis.call('get', key) === holderId).length;
+            if (script !== 'ACQUIRE' || isGrant(reply) || votes < servers.length / 2) return false;
+            time.trace('fault strikes', socket.machine?.name, 'at', script, key);
+            socket.delay('replies', random.between(0, this.#simulator.commandTimeoutMs));
+            return true;
         });
     }
 
@@ -237,6 +282,7 @@ export class Nemesis {
 
     #deleteKey(server: FakeServer, key: string): void {
         server.redis.call('del', key);
+        server.machine.disturb(this.#simulator.time.now);
         this.#checker.ledger.onDataReplaced(server);
         this.#checker.revokeGrants();
     }

@@ -10,6 +10,7 @@ import type { Machine } from './VirtualTime';
 export interface Claim {
     readonly machine: Machine | null;
     readonly keys: readonly string[];
+    readonly traceId: string | undefined;
     readonly owner: string | undefined;
     readonly isResumption: boolean;
     readonly requestedAt: number;
@@ -149,7 +150,7 @@ export class ReportChecker {
 
     /** `resume` has succeeded for the second time with this owner. */
     checkSecondResume(key: string, owner: string): void {
-        // A known limitation: a delayed request of an abandoned attempt creates a second grant with the same owner.
+        // A known limitation: a request that a proxy delivers after its client has given it up creates a second grant with the same owner.
         const hasSecondGrant = this.#ledger.overtakenCalls.some(
             ({ args: [holderId = ''], script }) => script === 'ACQUIRE' && ownerOf(holderId) === owner,
         );

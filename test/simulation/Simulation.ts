@@ -4,15 +4,14 @@ import * as scripts from '../../src/store/scripts';
 import { Caller } from './Caller';
 import { InvariantChecker } from './InvariantChecker';
 import { Nemesis } from './Nemesis';
-import { MAX_TTL_MS } from './Simulator';
+import { FAULT_WINDOW_MS, MAX_TTL_MS } from './Simulator';
 import type { Simulator } from './Simulator';
 import type { Machine } from './VirtualTime';
 
 const HOLDER_ID_MODULE_PATH = require.resolve('../../src/store/holderId');
 const holderIdModule = require(HOLDER_ID_MODULE_PATH) as object;
 
-/** Faults are injected during this period after the start. */
-const FAULT_WINDOW_MS = 3000;
+const RACE_INTERVAL_MS = 250;
 
 export interface Outcome {
     /** The first violation, if there is one. */
@@ -55,17 +54,40 @@ export class Simulation {
     }
 
     async #runWorkload(): Promise<void> {
-        const { faultLevel, random, time } = this.#simulator;
+        const { faultLevel, random, time, workload } = this.#simulator;
         for (let count = random.between(2, 4); count > 0; count -= 1) this.#startMachine();
         const nemesis = new Nemesis(this.#simulator, this.#checker, this.#locks, () => this.#startMachine());
         for (let count = faultLevel === 'none' ? 0 : random.between(1, 6); count > 0; count -= 1) {
             time.after(random.between(0, FAULT_WINDOW_MS), () => nemesis.injectFault(), null);
         }
         if (faultLevel === 'failover') nemesis.planFailover(FAULT_WINDOW_MS);
-        const faultsEndAt = time.now + (faultLevel === 'none' ? 0 : FAULT_WINDOW_MS);
+        if (workload === 'races') this.#planRaces();
+        this.#checker.progress.start();
+        const faultsEndAt = faultLevel === 'none' && workload !== 'races' ? 0 : this.#simulator.faultsEndAt;
         const isDone = (): boolean =>
             time.now > faultsEndAt && [...this.#activeCallers.values()].every(({ isDead }) => isDead);
         await this.#expect(isDone, 60_000, 'a caller never finished');
+        // A lock that was left behind must be noticed before closing the clients excuses it, or it expires.
+        const settledAt = this.#checker.progress.nextVerdictAt();
+        await this.#expect(() => time.now > settledAt, 60_000, 'the faults never healed');
+    }
+
+    /** Lets all live machines try a new key at the same moment, again and again, as the hosts of a scheduled job do. */
+    #planRaces(): void {
+        const { time } = this.#simulator;
+        const race = (key: string): void => {
+            const startedAt = time.now;
+            let refusalsLeft = this.#locks.size;
+            for (const [machine, lock] of this.#locks) {
+                this.#startCaller(machine, lock, 0, async (caller) => {
+                    if (!(await caller.race(key))) refusalsLeft -= 1;
+                    if (refusalsLeft === 0) this.#checker.progress.checkRaceWithoutWinner(key, startedAt);
+                });
+            }
+        };
+        for (let delay = 0; delay < FAULT_WINDOW_MS; delay += RACE_INTERVAL_MS) {
+            time.after(delay, () => race(`race${delay}`), null);
+        }
     }
 
     async #shutDown(): Promise<void> {
@@ -112,11 +134,15 @@ export class Simulation {
             }),
         );
         this.#locks.set(machine, lock);
-        for (let count = random.between(1, 3); count > 0; count -= 1) {
-            const caller = new Caller(this.#simulator, this.#checker, lock, this.#locks);
-            this.#activeCallers.set(caller, machine);
-            const start = (): void => void caller.run().then(() => this.#activeCallers.delete(caller));
-            time.after(random.between(0, 1000), start, machine);
+        for (let count = this.#simulator.workload === 'races' ? 0 : random.between(1, 3); count > 0; count -= 1) {
+            this.#startCaller(machine, lock, random.between(0, 1000), (caller) => caller.run());
         }
+    }
+
+    #startCaller(machine: Machine, lock: RedisLock, delayMs: number, run: (caller: Caller) => Promise<void>): void {
+        const caller = new Caller(this.#simulator, this.#checker, lock, this.#locks);
+        this.#activeCallers.set(caller, machine);
+        const start = (): void => void run(caller).then(() => this.#activeCallers.delete(caller));
+        this.#simulator.time.after(delayMs, start, machine);
     }
 }

@@ -12,14 +12,20 @@ import { Machine, VirtualTime } from './VirtualTime';
 /** The longest TTL in a simulation, and the grace period if there is one. */
 export const MAX_TTL_MS = 3000;
 
+/** Faults begin during this period after the start. */
+export const FAULT_WINDOW_MS = 3000;
+
+/** How long a client holds off after a restart without a grace period. */
+const RESTART_HOLD_OFF_MS = 2000;
+
 /**
- * Which faults a simulation injects.
+ * Which faults a simulation injects. Safety is checked throughout, and progress whenever the faults have healed.
  *
- * - `mild`: faults that never cost a live holder its lock. Safety and liveness are checked.
- * - `restarts`: a standalone server with a grace period loses its data. Safety and liveness are checked.
- * - `network`: messages are delayed or lost, and clients are cut off for a moment. Only safety is checked.
- * - `failover`: the same, while a primary's replica lags and is promoted once. Only safety is checked.
- * - `severe`: any fault. Only safety is checked.
+ * - `mild`: faults that never cost a live holder its lock.
+ * - `restarts`: a standalone server with a grace period loses its data.
+ * - `network`: messages are delayed or lost, and clients are cut off for a moment, or scripts fail.
+ * - `failover`: the same, while a primary's replica lags and is promoted once.
+ * - `severe`: every fault.
  */
 export type FaultLevel = 'none' | 'mild' | 'restarts' | 'network' | 'failover' | 'severe';
 
@@ -27,12 +33,17 @@ export type FaultLevel = 'none' | 'mild' | 'restarts' | 'network' | 'failover' |
  * What the callers of a simulation mostly do. A rare combination is likelier if some simulations concentrate on it.
  *
  * - `mixed`: every operation.
- * - `singleKey`: no multi-key calls, which allows the strictest check of liveness.
+ * - `singleKey`: no multi-key calls.
  * - `multiKey`: multi-key calls.
  * - `jobs`: locks are handed to workers, which resume them.
  * - `privateKeys`: keys that have only one user.
+ * - `nested`: calls that nest the keys in the reverse of their sorted order, beside multi-key calls.
+ * - `impatient`: calls that give up about when a short `minHoldTime` ends.
+ * - `races`: all machines try a new key at the same moment.
+ * - `saturated`: the keys stay busy for as long as the first multi-key calls wait.
  */
-export type Workload = 'mixed' | 'singleKey' | 'multiKey' | 'jobs' | 'privateKeys';
+export type Workload =
+    'mixed' | 'singleKey' | 'multiKey' | 'jobs' | 'privateKeys' | 'nested' | 'impatient' | 'races' | 'saturated';
 
 /**
  * What becomes of a primary when its replica is promoted. In the end, it is always a replica of the new primary.
@@ -53,6 +64,8 @@ export class Simulator {
     servers: FakeServer[] = [];
     /** The host names of the servers, in the same order. A failover moves the name to the new primary. */
     hosts: readonly string[] = [];
+    /** The clients' machines, including those that have crashed. */
+    machines: Machine[] = [];
     /** The holder limits that callers choose from: 1 is exclusive, and Infinity is shared. */
     limits: readonly number[] = [];
     /** `options.grace_period` of all clients. */
@@ -68,7 +81,7 @@ export class Simulator {
     observer: ServerObserver | undefined;
     /** A simulation either suspends machines or steps their wall clocks. With both, elapsed time is unknowable. */
     #clockFault: 'suspend' | 'step' = 'step';
-    #machineCount = 0;
+    #startedAt = 0;
     #nonceCount = 0;
     #sockets: FakeSocket[] = [];
     /** The machines for which the address of the primary still leads to a deposed one. */
@@ -106,11 +119,16 @@ export class Simulator {
             'multiKey',
             'jobs',
             'privateKeys',
+            'nested',
+            'impatient',
+            'races',
+            'saturated',
         ]);
         this.#clockFault = this.random.chance(0.5) ? 'suspend' : 'step';
         this.time.reset();
         this.restartCount = 0;
-        this.#machineCount = 0;
+        this.#startedAt = this.time.now;
+        this.machines = [];
         this.#nonceCount = 0;
         this.#sockets = [];
         this.#staleRoutes.clear();
@@ -135,16 +153,29 @@ export class Simulator {
         return ['network', 'failover', 'severe'].includes(this.faultLevel);
     }
 
+    /** The end of the fault window. */
+    get faultsEndAt(): number {
+        return this.#startedAt + FAULT_WINDOW_MS;
+    }
+
+    /** The end of the latest fault so far. One that lies in ambush counts only once it has struck. */
+    get disturbedUntil(): number {
+        const machines = [...this.machines, ...this.servers.map(({ machine }) => machine)];
+        return Math.max(...machines.map(({ disturbedUntil }) => disturbedUntil));
+    }
+
     createMachine(): Machine {
-        this.#machineCount += 1;
         // Leases tolerate a clock drift of 1%.
         const clockRate = this.faultLevel === 'none' ? 1 : 1 + this.random.between(-8, 8) / 1000;
-        return new Machine(`machine${this.#machineCount}`, clockRate, this.random.between(-5000, 5000));
+        const machine = new Machine(`machine${this.machines.length + 1}`, clockRate, this.random.between(-5000, 5000));
+        this.machines.push(machine);
+        return machine;
     }
 
     /** Kills a process. The servers detect that immediately, or never if the whole host is gone. */
     crash(machine: Machine): void {
         machine.crashedAt = this.time.now;
+        machine.disturb(this.time.now);
         if (this.random.chance(0.5)) for (const socket of this.#socketsOf(machine)) socket.closeServerSide();
     }
 
@@ -152,6 +183,8 @@ export class Simulator {
     restart(server: FakeServer, downtimeMs: number, snapshot?: Snapshot): void {
         this.restartCount += 1;
         server.machine.isOffline = true;
+        // The uptime is rounded, which can add a second.
+        server.machine.disturb(this.time.now + downtimeMs + (this.gracePeriodMs || RESTART_HOLD_OFF_MS) + 1000);
         for (const socket of this.#sockets.filter((candidate) => candidate.server === server)) {
             socket.reset();
             // Requests in flight do not reach the new process.
@@ -171,6 +204,7 @@ export class Simulator {
         if (promoted === undefined) throw new Error(`${deposed.machine.name} has no replica`);
         promoted.redis.isReplica = false;
         this.servers = [promoted];
+        promoted.machine.disturb(this.time.now + demotionDelayMs);
         this.observer?.onFailover(deposed, promoted);
         if (kind === 'planned') return this.#attachReplica(promoted, deposed);
         if (kind === 'crash') this.restart(deposed, demotionDelayMs);
@@ -194,10 +228,20 @@ export class Simulator {
 
     pause(machine: Machine): void {
         machine.pausedUntil = this.time.now + this.random.between(10, 3000);
+        machine.disturb(machine.pausedUntil);
+    }
+
+    /** Makes a server answer every script with an error for a while, as a proxy does during a failover. */
+    failScripts(server: FakeServer, message: string): void {
+        const durationMs = this.random.between(10, 2000);
+        server.scriptError = new Error(message);
+        server.machine.disturb(this.time.now + durationMs);
+        this.time.after(durationMs, () => (server.scriptError = undefined), null);
     }
 
     /** Steps the wall clock of a machine, or suspends the machine, which stops its monotonic clock. */
     disruptClock(machine: Machine): void {
+        machine.disturb(this.time.now);
         if (this.#clockFault === 'step') machine.clockSkewMs += this.random.between(-5000, 5000);
         else if (machine.pausedUntil <= this.time.now) {
             this.pause(machine);
@@ -229,7 +273,11 @@ export class Simulator {
     /** A burst of messages shares a few packets, so only its first messages can meet a latency spike. */
     latency(messagesAhead: number): number {
         const latency = 0.1 + this.random.next();
-        const isSpike = this.faultLevel === 'severe' && messagesAhead < 3 && this.random.chance(0.04);
+        const isSpike =
+            this.faultLevel === 'severe' &&
+            this.time.now < this.faultsEndAt &&
+            messagesAhead < 3 &&
+            this.random.chance(0.04);
         return isSpike ? latency * this.random.pick([10, 100, 1000]) : latency;
     }
 
@@ -248,6 +296,7 @@ export class Simulator {
 
     #refuseConnections(machine: Machine, durationMs: number): void {
         machine.isOffline = true;
+        machine.disturb(this.time.now + durationMs);
         this.time.after(durationMs, () => (machine.isOffline = false), null);
     }
 

@@ -17,6 +17,8 @@ export class Machine {
     isOffline = false;
     /** Total time spent suspended, during which the monotonic clock did not advance. */
     suspendedMs = 0;
+    /** The end of the latest fault that affects the machine or its connections. */
+    disturbedUntil = 0;
 
     /**
      * @param clockRate the rate of both clocks relative to true time
@@ -30,6 +32,10 @@ export class Machine {
 
     get isDead(): boolean {
         return this.crashedAt !== Infinity;
+    }
+
+    disturb(until: number): void {
+        this.disturbedUntil = Math.max(this.disturbedUntil, until);
     }
 }
 
@@ -53,7 +59,7 @@ class Task {
 }
 
 /**
- * A discrete-event scheduler. It runs one task at a time, so fakeTimers running code can be attributed to the machine that
+ * A discrete-event scheduler. It runs one task at a time, so all running code can be attributed to the machine that
  * owns the current task. Tasks scheduled by that code belong to the same machine.
  */
 export class VirtualTime {
@@ -75,7 +81,7 @@ export class VirtualTime {
         return this.#tasks.every(({ isCancelled, machine }) => isCancelled || machine === null || machine.isDead);
     }
 
-    /** Rewinds the clock and discards fakeTimers tasks. */
+    /** Rewinds the clock and discards all tasks. */
     reset(): void {
         this.now = START_TIME_MS;
         this.#tasks = [];

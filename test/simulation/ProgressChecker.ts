@@ -1,0 +1,210 @@
+import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
+import { parseHolderId } from '../../src/store/holderId';
+import type { FakeServer } from './FakeServer';
+import type { Hold } from './InvariantChecker';
+import type { Ledger, Tenure } from './Ledger';
+import type { Claim } from './ReportChecker';
+import type { Simulator } from './Simulator';
+import type { Machine } from './VirtualTime';
+
+/** A call that is waiting for its keys, or a candidate that is not the leader. */
+interface Wait {
+    readonly machine: Machine | null;
+    readonly keys: readonly string[];
+    /** How many holders the lock admits. */
+    readonly limit: number;
+    readonly startedAt: number;
+    /** Infinity while it lasts. */
+    endedAt: number;
+}
+
+/** What the checker reads, and the other checkers record. */
+interface History {
+    readonly ledger: Ledger;
+    readonly claims: readonly Claim[];
+    readonly holds: readonly Hold[];
+}
+
+const CHECK_INTERVAL_MS = 100;
+
+/** Without faults, a free key reaches its waiter and a release takes effect within this time. */
+const PROMPT_MS = 200;
+
+/** After a fault, a client reconnects within 1 s, and retries its releases 200 ms later. */
+const RELEASE_RECOVERY_MS = 1500;
+
+/** After a fault, a waiter may have missed its notification, and polls within 2 s, plus 10 ms for each position. */
+const WAIT_RECOVERY_MS = 2500;
+
+/** For how long a multi-key call at first keeps a key unused. Later that grows, by at most the time it has waited. */
+const INITIAL_PATIENCE_MS = 100;
+
+/**
+ * Checks that the lock makes progress, at every fault level, whenever the faults so far have healed:
+ *
+ * 1. Every holder id of a live client in Redis belongs to a lease, a call in progress or a retention.
+ * 2. A call that waits gets the lock soon after it could have had it. This covers calls that go on to time out, and
+ *    candidates, so an election with a live candidate has a leader.
+ * 3. Of simultaneous tries on a free key, one wins.
+ */
+export class ProgressChecker {
+    readonly #simulator: Simulator;
+    readonly #history: History;
+    readonly #reportViolation: (message: string) => void;
+    readonly #waits: Wait[] = [];
+
+    constructor(simulator: Simulator, history: History, reportViolation: (message: string) => void) {
+        this.#simulator = simulator;
+        this.#history = history;
+        this.#reportViolation = reportViolation;
+    }
+
+    /** Checks at regular intervals, because a lock that has stopped causes no event. */
+    start(): void {
+        const check = (): void => {
+            this.#checkHolderIds();
+            for (const wait of this.#waits) if (isWaiting(wait)) this.#checkWait(wait);
+            this.start();
+        };
+        this.#simulator.time.after(CHECK_INTERVAL_MS, check, null);
+    }
+
+    /** The time by which whatever is in Redis now will have been judged, unless another fault strikes. */
+    nextVerdictAt(): number {
+        const { disturbedUntil, time } = this.#simulator;
+        return Math.max(time.now + PROMPT_MS, disturbedUntil + RELEASE_RECOVERY_MS) + CHECK_INTERVAL_MS;
+    }
+
+    /**
+     * Records that a call of the current machine wants the keys.
+     * @returns a function to call when it has them or has given up. Further calls do nothing.
+     */
+    beginWait(keys: readonly string[], limit: number): () => void {
+        const { time } = this.#simulator;
+        const wait = { machine: time.machine, keys, limit, startedAt: time.now, endedAt: Infinity };
+        this.#waits.push(wait);
+        return () => {
+            if (wait.endedAt !== Infinity) return;
+            this.#checkWait(wait);
+            wait.endedAt = time.now;
+        };
+    }
+
+    /** Whether a call for several keys that began before this time is still waiting. */
+    hasMultiKeyWaitBefore(time: number): boolean {
+        return this.#waits.some((wait) => wait.keys.length > 1 && wait.startedAt < time && isWaiting(wait));
+    }
+
+    /** Every caller of a key has tried it, and has been told that another has it. */
+    checkRaceWithoutWinner(key: string, startedAt: number): void {
+        const { commandTimeoutMs, servers } = this.#simulator;
+        const isExcused = (server: FakeServer): boolean =>
+            this.#history.ledger.tenures(server, key).some(({ holderId }) => this.#isUnreleasable(holderId, server));
+        if (servers.some(isExcused)) return;
+        // The winner of a Redlock's coordinator cannot wait indefinitely for the others to give their votes back.
+        if (servers.length > 1 && this.#simulator.disturbedUntil > startedAt + commandTimeoutMs) return;
+        this.#reportViolation(`lock ${key} was free, but none of the simultaneous tries won it`);
+    }
+
+    #checkHolderIds(): void {
+        const { ledger } = this.#history;
+        const { servers, time } = this.#simulator;
+        for (const server of servers) {
+            for (const key of ledger.keys(server)) {
+                const holders = ledger.currentTenures(server, key).map(({ holderId }) => holderId);
+                const waiters = server.redis.call('zrangebyscore', scriptKeysFor(key)[1], '1', '+inf') as string[];
+                for (const holderId of [...holders, ...waiters]) {
+                    const recoveredAt =
+                        Math.max(this.#machineOf(holderId)?.disturbedUntil ?? 0, server.machine.disturbedUntil) +
+                        RELEASE_RECOVERY_MS;
+                    if (time.now < recoveredAt || time.now < this.#neededUntil(holderId, key) + PROMPT_MS) continue;
+                    if (this.#isUnreleasable(holderId, server)) continue;
+                    const state = holders.includes(holderId) ? 'locked for' : 'awaited by';
+                    this.#reportViolation(`lock ${key} is ${state} a call that has ended (${holderId})`);
+                }
+            }
+        }
+    }
+
+    #checkWait(wait: Wait): void {
+        const { disturbedUntil, time } = this.#simulator;
+        if (time.now < Math.max(wait.startedAt + PROMPT_MS, disturbedUntil + WAIT_RECOVERY_MS)) return;
+        const dueTimes = wait.keys.flatMap((key) => [this.#inUseUntil(key, wait) + PROMPT_MS, this.#blockedUntil(key)]);
+        if (time.now <= Math.max(...dueTimes)) return;
+        this.#reportViolation(`lock ${wait.keys.join()} stayed unused while ${wait.machine?.name} was waiting`);
+    }
+
+    /** Until when other callers have used the key, or waited for it, in a way that excludes this one. */
+    #inUseUntil(key: string, { limit }: Wait): number {
+        const holds = this.#history.holds.filter((hold) => hold.key === key);
+        const writers = this.#waits.filter((other) => limit > 1 && other.limit === 1 && other.keys.includes(key));
+        const exclusiveEnds = [...holds.filter((hold) => hold.limit === 1), ...writers].map(endOf);
+        // A semaphore has had a free permit since the end of the hold that is `limit` places from the last.
+        const latestFirst = holds.map(endOf).sort((a, b) => b - a);
+        return Math.max(0, latestFirst[limit - 1] ?? 0, ...exclusiveEnds);
+    }
+
+    /** Until when a waiter may rightly be held up by a holder id under which no critical section runs. */
+    #blockedUntil(key: string): number {
+        const { servers } = this.#simulator;
+        const excuseOf = (server: FakeServer, { endsAt, holderId, startedAt }: Tenure): number => {
+            if (this.#isUnreleasable(holderId, server)) return endsAt + WAIT_RECOVERY_MS;
+            const multiKeyClaim = this.#claimsOf(holderId, key).find(({ keys }) => keys.length > 1);
+            if (multiKeyClaim === undefined) return 0;
+            const patience = INITIAL_PATIENCE_MS + (startedAt - multiKeyClaim.requestedAt);
+            return Math.min(endsAt, startedAt + patience) + PROMPT_MS;
+        };
+        const isRecent = ({ endsAt }: Tenure): boolean => endsAt + WAIT_RECOVERY_MS > this.#simulator.time.now;
+        const excuses = servers.flatMap((server) =>
+            this.#history.ledger
+                .tenures(server, key)
+                .filter(isRecent)
+                .map((tenure) => excuseOf(server, tenure)),
+        );
+        return Math.max(0, ...excuses);
+    }
+
+    /** The end of the last lease, call or retention to which a holder id can belong. */
+    #neededUntil(holderId: string, key: string): number {
+        const { holds } = this.#history;
+        const claims = this.#claimsOf(holderId, key);
+        return Math.max(0, ...[...claims, ...holds.filter(({ lease }) => lease?.holderId === holderId)].map(endOf));
+    }
+
+    /** Whether no running client can be expected to remove a holder id. These are the only exemptions. */
+    #isUnreleasable(holderId: string, server: FakeServer): boolean {
+        const machine = this.#machineOf(holderId);
+        const holder = parseHolderId(holderId);
+        if (machine === undefined || holder === undefined || machine.isDead) return true;
+        if (this.#history.ledger.strays(server).has(holderId)) return true;
+        // Closing gives up the releases that a fault has kept the client from delivering.
+        const claim = this.#history.claims.find(
+            (other) => other.machine === machine && other.traceId === holder.traceId,
+        );
+        const requestedAt = claim?.requestedAt ?? 0;
+        const disturbedUntil = Math.max(machine.disturbedUntil, server.machine.disturbedUntil);
+        return machine.closedAt >= requestedAt && disturbedUntil + RELEASE_RECOVERY_MS >= requestedAt;
+    }
+
+    /** Each call has its own trace id, except that nested calls inherit theirs, and `ILock` calls share one. */
+    #claimsOf(holderId: string, key: string): Claim[] {
+        const machine = this.#machineOf(holderId);
+        const traceId = parseHolderId(holderId)?.traceId;
+        return this.#history.claims.filter(
+            (claim) => claim.machine === machine && claim.traceId === traceId && claim.keys.includes(key),
+        );
+    }
+
+    /** A holder id starts with the host name. Undefined for a foreign lock. */
+    #machineOf(holderId: string): Machine | undefined {
+        return this.#simulator.machines.find(({ name }) => holderId.startsWith(`${name}:`));
+    }
+}
+
+function endOf({ endedAt, machine }: Hold | Claim | Wait): number {
+    return Math.min(endedAt, machine?.crashedAt ?? Infinity);
+}
+
+function isWaiting(wait: Wait): boolean {
+    return endOf(wait) === Infinity;
+}
