@@ -5,7 +5,6 @@ import { assertRejects } from '../support/assertRejects';
 import { openLock } from '../support/locks';
 import { waitForWaiters } from '../support/lockState';
 import { RedisServer } from '../support/RedisServer';
-import { forceSortedWait } from '../support/sortedWait';
 import { waitFor } from '../support/waitFor';
 
 suite('Multi-key locks', () => {
@@ -18,9 +17,11 @@ suite('Multi-key locks', () => {
         [lock, rival] = [await openLock(redis.settings), await openLock(redis.settings)];
     });
 
-    test('hold no key while they wait for a busy one', async () => {
+    test('let go of their other keys while one stays busy', async () => {
         const blocker = await rival.acquire(null, 'b');
         const waiter = lock.acquire(null, ['b', 'a']);
+        await waitForWaiters(rival, 'b', 1);
+        await rival.withLock(null, 'a', { timeout: Infinity }, () => undefined);
         await waitForWaiters(rival, 'b', 1);
         assert.isTrue(await (await rival.tryAcquire(null, 'a'))?.release());
         await blocker.release();
@@ -37,22 +38,31 @@ suite('Multi-key locks', () => {
         await Promise.all(callers);
     });
 
-    test('renew the keys that they have while waiting for the rest, even without autoRenew', async () => {
-        const [blocker, waiter] = await forceSortedWait(lock, rival, { ttl: 600, autoRenew: false });
-        await assertRejects(rival.acquire(null, 'a', { timeout: 1200 }), 'LOCK_TIMEOUT');
-        await blocker.release();
-        const lease = await waiter;
-        assert.isAbove(lease.remaining(), 100);
-        assert.isTrue(await lease.release());
+    test('do not deadlock with callers that nest the same keys in another order', async () => {
+        const options = { timeout: Infinity };
+        const nest = (): Promise<void> =>
+            rival.withLock(null, 'order:1', options, (lease) =>
+                rival.withLock(lease, 'account:1', options, () => sleep(1)),
+            );
+        const takeBoth = (): Promise<void> => lock.withLock(null, ['order:1', 'account:1'], options, () => sleep(1));
+        const loop = async (call: () => Promise<void>): Promise<void> => {
+            for (let round = 0; round < 5; round++) await call();
+        };
+        await Promise.all([nest, takeBoth, nest, takeBoth].map(loop));
+        assert.isEmpty(await redis.client.keys('*'));
     });
 
-    test('start over if a key is lost while waiting for the rest', async () => {
-        const [blocker, waiter] = await forceSortedWait(lock, rival);
-        await redis.client.set('a', 'another client');
+    test('keep their place in the queue when they start over', async () => {
+        const blocker = await rival.acquire(null, 'b');
+        const older = lock.acquire('older', ['a', 'b']);
+        await waitForWaiters(rival, 'b', 1);
+        const younger = rival.acquire('younger', 'b');
+        await rival.withLock(null, 'a', { timeout: Infinity }, () => waitForWaiters(rival, 'b', 2));
+        const firstWaiter = async (): Promise<unknown> => (await rival.inspect(null, 'b')).firstWaiters[0]?.traceId;
+        await waitFor(firstWaiter, 'older');
         await blocker.release();
-        await waitForWaiters(rival, 'a', 1);
-        await redis.client.del('a');
-        assert.isTrue(await (await waiter).release());
+        await (await older).release();
+        await younger;
     });
 
     test('do not deadlock, whatever the order of their keys', async () => {

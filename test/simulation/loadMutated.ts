@@ -5,19 +5,12 @@ import type * as SimulationModule from './Simulation';
 
 const SOURCE_DIRECTORY = join(__dirname, '..', '..', 'src') + sep;
 
-/** Edits that keep the lock correct, but make it take paths that a workload of this size would rarely reach. */
-const SHORTCUTS: Mutant['edits'] = [
-    // A multi-key call holds one key while it waits for another only after three conflicts.
-    ['round >= EMPTY_HANDED_ROUNDS', 'round >= EMPTY_HANDED_ROUNDS || Math.random() >= 0.5'],
-];
-
 /**
  * Loads a fresh copy of the lock with the edits applied, together with the simulation modules that use it.
  *
  * The lock captures the timer functions when it is loaded, so the simulator must already have replaced them.
  */
-export function loadMutated(bugs: Mutant['edits']): typeof SimulationModule {
-    const edits = [...SHORTCUTS, ...bugs];
+export function loadMutated(edits: Mutant['edits']): typeof SimulationModule {
     for (const path of Object.keys(require.cache)) {
         if (path.startsWith(SOURCE_DIRECTORY) || path.startsWith(__dirname)) delete require.cache[path];
     }

@@ -5,8 +5,7 @@ import { MemoryStore } from '../../src/store/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { Gate, runMicrotasks } from '../support/eventLoop';
 import { openLock } from '../support/locks';
-import { isLocked } from '../support/lockState';
-import { forceSortedWait } from '../support/sortedWait';
+import { isLocked, waitForWaiters } from '../support/lockState';
 import { waitFor } from '../support/waitFor';
 import { outageError } from '../support/outageError';
 
@@ -95,10 +94,60 @@ suite('Races and slow replies', () => {
         assert.lengthOf(leases.filter(Boolean), 1);
     });
 
+    test('a multi-key call grows patient enough to renew its earlier keys, even without autoRenew', async () => {
+        const rival = await openLock({}, store);
+        const renew = store.renew.bind(store);
+        let hasRenewed = false;
+        store.renew = (...args) => {
+            hasRenewed = true;
+            return renew(...args);
+        };
+        const unrenewed = { ttl: 3_600_000, autoRenew: false, timeout: Infinity };
+        let blocker = await rival.acquire(null, 'b', unrenewed);
+        const waiter = lock.acquire(null, ['a', 'b'], { ...unrenewed, ttl: 900 });
+        await waitForWaiters(rival, 'b', 1);
+        // The rival gets the other key when the call has given it up, and the call then gets the one that was busy.
+        for (let round = 0; round < 6; round++) {
+            const previous = blocker;
+            blocker = await rival.acquire(null, previous.key === 'a' ? 'b' : 'a', unrenewed);
+            await waitForWaiters(rival, previous.key, 1);
+            await previous.release();
+            await waitForWaiters(rival, blocker.key, 1);
+            if (hasRenewed) break;
+        }
+        assert.isTrue(hasRenewed);
+        await blocker.release();
+        assert.isTrue(await (await waiter).release());
+    });
+
+    test('a multi-key call starts over if an earlier key was lost during a long wait for the next', async () => {
+        const rival = await openLock({}, store);
+        const blocker = await rival.acquire(null, 'a');
+        const waiter = lock.acquire(null, ['a', 'b'], { ttl: 3_600_000 });
+        await waitForWaiters(rival, 'a', 1);
+        const acquire = store.acquire.bind(store);
+        let lostId: string | undefined;
+        store.acquire = async (key, holderId, ...args) => {
+            if (key === 'b' && lostId === undefined) {
+                lostId = holderId;
+                await rival.forceRelease(null, 'a', { holderId });
+                // Longer than a grant may go unconfirmed.
+                await sleep(1100);
+            }
+            return acquire(key, holderId, ...args);
+        };
+        await blocker.release();
+        const lease = await waiter;
+        assert.notEqual(lease.holderId, lostId);
+        assert.isTrue(await lease.release());
+    });
+
     test('renewals of the earlier keys do not hide that a late key of a multi-key lock has expired', async () => {
         const rival = await openLock({}, store);
         const acquire = store.acquire.bind(store);
-        const [blocker, waiter] = await forceSortedWait(lock, rival, { ttl: 600, timeout: Infinity });
+        const blocker = await rival.acquire(null, 'a');
+        const waiter = lock.acquire(null, ['b', 'a'], { ttl: 600, timeout: Infinity });
+        await waitForWaiters(rival, 'a', 1);
         let successor: Lease | undefined;
         // During the grace period after a restart, a renewal recreates any key, even one that had another holder.
         const renew = store.renew.bind(store);
