@@ -137,6 +137,8 @@ export interface Contended {
     readonly holderId: string | undefined;
     /** The caller has not been queued, because it found `maxWaiters` waiters ahead of it. */
     readonly isQueueFull?: true;
+    /** The Redlock coordinator did not refuse this try, so its rivals may be tries that lost there and are leaving. */
+    readonly isSplitVote?: true;
     /** The waiter has Redlock votes that it must give back, and so needs a new holder id. */
     readonly mustRollBack?: true;
 }

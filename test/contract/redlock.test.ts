@@ -157,6 +157,35 @@ suite('Redlock', () => {
         }
     });
 
+    suite('while a rival has the votes of all nodes but the first', () => {
+        setup(async () => {
+            for (const { client } of nodes.slice(1)) await client.set('key', 'rival');
+        });
+
+        test('a try wins if the rival gives them back, however many attempts that takes', async () => {
+            const lock = await open({ 'options.command_timeout': 60_000 });
+            const scripts = await nodes[1].scriptCalls();
+            const trying = lock.tryAcquire(null, 'key');
+            await waitFor(async () => (await nodes[1].scriptCalls()) > scripts + 30);
+            for (const { client } of nodes.slice(1)) await client.del('key');
+            assert.isNotNull(await trying);
+        });
+
+        test('a try gives up if the rival keeps them, and leaves no vote behind', async () => {
+            const lock = await open({ 'options.command_timeout': 1000 });
+            assert.isNull(await lock.tryAcquire(null, 'key'));
+            await waitFor(() => nodes[0].client.exists('key'), 0, 1000);
+        });
+
+        test('a call that may wait queues instead of repeating its try', async () => {
+            const lock = await open({ 'options.command_timeout': 60_000 });
+            const waiter = lock.acquire(null, 'key');
+            await waitFor(() => nodes[1].client.zcard(queueKey('key')), 1);
+            for (const { client } of nodes.slice(1)) await client.del('key');
+            await waiter;
+        });
+    });
+
     test('never reports an unused key as taken while the first node is paused', async () => {
         const lock = await open();
         nodes[0].pause();

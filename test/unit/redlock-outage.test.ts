@@ -35,20 +35,23 @@ suite('Redlock during an outage', () => {
             assert.propertyVal(await store.acquire('key', 'holder', LONG_MS, NEW_TICKET), 'status', 'contended');
         });
 
-        test('a try wins without its vote once the previous holder has released', async () => {
+        test('a try does not wait for its vote, and wins when it is repeated after the release', async () => {
             nodes[2].acquire = neverReply;
-            const reply = store.acquire('key', 'holder', LONG_MS);
+            assert.propertyVal(await store.acquire('key', 'first attempt', LONG_MS), 'isSplitVote', true);
             await nodes[1].release(forcedRelease('key', 'previous holder'));
-            assert.propertyVal(await reply, 'status', 'granted');
+            assert.propertyVal(await store.acquire('key', 'second attempt', LONG_MS), 'status', 'granted');
         });
 
-        test('its vote breaks the tie after it has recovered', async () => {
+        test('its vote breaks the tie of a repeated try after it has recovered', async () => {
             const recovered = new MemoryStore();
             nodes[2].acquire = async (...args) => {
                 await afterOtherReplies();
                 return recovered.acquire(...args);
             };
-            assert.propertyVal(await store.acquire('key', 'holder', LONG_MS), 'status', 'granted');
+            await store.acquire('key', 'first attempt', LONG_MS);
+            await afterOtherReplies();
+            await recovered.release(forcedRelease('key', 'first attempt'));
+            assert.propertyVal(await store.acquire('key', 'second attempt', LONG_MS), 'status', 'granted');
         });
     });
 

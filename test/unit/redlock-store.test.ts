@@ -39,7 +39,7 @@ suite('RedlockStore, after a rollback during a request', () => {
         assert.isAtLeast(expiresAt, startedAt + QUEUE_TTL_MS);
     });
 
-    test('does not repeat a split vote', async () => {
+    test('keeps no vote of a try that lacks a majority', async () => {
         for (const node of nodes.slice(1)) await node.acquire('key', 'rival', TTL_MS);
         const acquiring = store.acquire('key', 'caller', TTL_MS);
         await Promise.all([acquiring, store.release(releaseOf('caller')), store.release(releaseOf('rival'))]);
