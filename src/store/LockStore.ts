@@ -36,6 +36,9 @@ export interface LockStore {
     /** Whether the store can currently tell that this client is alive from its subscription. */
     readonly isLivenessDetectable: boolean;
 
+    /** Whether a store with a single connection has opened, and knows of no outage since its last recovery. */
+    readonly isReachable?: boolean;
+
     /** Whether closing now would abandon a release. */
     readonly hasPendingReleases: boolean;
 

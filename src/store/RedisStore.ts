@@ -83,6 +83,10 @@ export class RedisStore implements LockStore {
         return this.#connection.isLivenessDetectable;
     }
 
+    get isReachable(): boolean {
+        return this.#connection.isReachable;
+    }
+
     get hasPendingReleases(): boolean {
         return !this.#releases.isEmpty;
     }

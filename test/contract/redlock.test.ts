@@ -186,6 +186,24 @@ suite('Redlock', () => {
         });
     });
 
+    test('a try returns to the first node after its recovery, so that it agrees with the tries of others', async () => {
+        const proxy = await TcpProxy.start(nodes[0].port);
+        const lock = await open({
+            ...connectionSettings([proxy, nodes[1], nodes[2]]),
+            'options.command_timeout': 60_000,
+        });
+        await nodes[0].client.config('SET', 'maxmemory', '1');
+        await lock.tryAcquire(null, 'another key', { autoRenew: false });
+        await nodes[0].client.config('SET', 'maxmemory', '0');
+        // The votes of a rival that the first node is about to refuse.
+        for (const { client } of nodes.slice(1)) await client.set('key', 'rival');
+        proxy.delay(50);
+        const trying = lock.tryAcquire(null, 'key');
+        await waitFor(() => nodes[0].client.exists('key'));
+        for (const { client } of nodes.slice(1)) await client.del('key');
+        assert.isNotNull(await trying);
+    });
+
     test('never reports an unused key as taken while the first node is paused', async () => {
         const lock = await open();
         nodes[0].pause();

@@ -62,7 +62,10 @@ suite('Redlock vote counting', () => {
         test('waits for the required node even after the outcome is decided', async () => {
             const reply = new Gate();
             const requiredNode: Node = () => reply.opened.then(() => true);
-            const votes = collectVotes([requiredNode, replying(true), replying(true)], { ...ballot, requiredNode });
+            const votes = collectVotes([requiredNode, replying(true), replying(true)], {
+                ...ballot,
+                requiredNodes: [requiredNode],
+            });
             assert.strictEqual(await Promise.race([votes, nextIteration('pending')]), 'pending');
             reply.open();
             assert.strictEqual(countVotes(await votes, 'yes'), 3);

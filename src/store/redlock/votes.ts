@@ -34,13 +34,13 @@ export function errorsOf(votes: Votes<unknown, unknown>): Error[] {
 export interface Ballot<Node, Reply> {
     send(node: Node): Promise<Reply>;
     isYes(reply: Reply): boolean;
-    /** A node whose vote is awaited even if the outcome is already decided. */
-    readonly requiredNode?: Node;
+    /** Their votes are awaited even if the outcome is already decided. */
+    readonly requiredNodes?: readonly Node[];
     /** Whether a node is probably down. Once a majority has replied, its vote is not awaited even to break a tie. */
     hasFailed?(node: Node): boolean;
 }
 
-/** Sends a request to all nodes, and resolves once the outcome is decided and the required node has voted. */
+/** Sends a request to all nodes, and resolves once the outcome is decided and the required nodes have voted. */
 export function collectVotes<Node, Reply>(
     nodes: readonly Node[],
     ballot: Ballot<Node, Reply>,
@@ -52,8 +52,8 @@ export function collectVotes<Node, Reply>(
             nodes.every((node) => votes.has(node) || ballot.hasFailed?.(node));
         const record = (node: Node, vote: Vote<Reply>): void => {
             votes.set(node, vote);
-            const hasRequiredVote = ballot.requiredNode === undefined || votes.has(ballot.requiredNode);
-            if (hasRequiredVote && (isDecided(votes, nodes.length) || hasAllAvailableVotes())) resolve(votes);
+            const hasRequiredVotes = ballot.requiredNodes?.every((required) => votes.has(required)) ?? true;
+            if (hasRequiredVotes && (isDecided(votes, nodes.length) || hasAllAvailableVotes())) resolve(votes);
         };
         for (const node of nodes) {
             ballot.send(node).then(
