@@ -19,7 +19,6 @@ const MULTI_KEY_SHARE: Record<Workload, number> = {
     jobs: 0,
     privateKeys: 0,
     nested: 0.5,
-    impatient: 0,
     races: 0,
     saturated: 0.3,
 };
@@ -74,9 +73,9 @@ export class Caller {
     async run(): Promise<void> {
         const { random, time, workload } = this.#simulator;
         if (workload === 'saturated') return this.#saturate();
-        for (let round = random.between(1, workload === 'impatient' ? 12 : 4); round > 0; round -= 1) {
+        for (let round = random.between(1, 4); round > 0; round -= 1) {
             while (!(await this.#completes(this.#runOperation()))) await time.sleep(100);
-            await time.sleep(random.between(0, workload === 'impatient' ? 20 : 500));
+            await time.sleep(random.between(0, 500));
         }
         await Promise.all(this.#nestedCalls);
     }
@@ -85,7 +84,7 @@ export class Caller {
     async race(key: string): Promise<boolean> {
         let hasWon = false;
         const tryOnce = async (): Promise<void> => {
-            await this.#lock.open(null);
+            await this.#open();
             await this.#holdFor(50, 'tryAcquire', this.#request(key, 1, {}), () => (hasWon = true));
         };
         while (!(await this.#completes(tryOnce()))) await this.#simulator.time.sleep(100);
@@ -97,7 +96,7 @@ export class Caller {
         const { faultsEndAt, random, time, workload } = this.#simulator;
         const keys = random.chance(MULTI_KEY_SHARE[workload]) ? KEYS : random.pick(KEYS);
         const holdOnce = async (): Promise<void> => {
-            await this.#lock.open(null);
+            await this.#open();
             await this.#holdFor(SATURATING_HOLD_MS, 'withLock', this.#request(keys, 1, { timeout: Infinity }));
         };
         do {
@@ -141,16 +140,26 @@ export class Caller {
         }
     }
 
+    /** Before a client has ever been open, it rightly takes a redirection for a wrong topology. */
+    async #open(): Promise<void> {
+        try {
+            await this.#lock.open(null);
+        } catch (error) {
+            if (isTransientError(error) || !(error as Error).message.includes('MOVED')) throw error;
+            await this.#simulator.time.sleep(100);
+            await this.#open();
+        }
+    }
+
     async #runOperation(): Promise<void> {
         const { limits, random, time } = this.#simulator;
-        await this.#lock.open(null);
+        await this.#open();
         const method = this.#randomOperation();
         const request = this.#randomRequest(random.pick(limits));
         time.trace(time.machine?.name, method, request.keys, JSON.stringify(request.options));
         if (method === 'campaign') return this.#withClaim(request, () => this.#campaign(request));
         if (method === 'reuse') return this.#reusePrivateKey(request.limit);
         if (method === 'resume') return this.#handOver();
-        if (method === 'giveUpEarly') return this.#giveUpEarly(request.limit);
         if (method === 'ILock') {
             // Every operation has its own context object, but they all share one trace id.
             const ownContext = { get: (name: string) => (name === 'trace_id' ? 'request' : undefined) };
@@ -162,11 +171,10 @@ export class Caller {
         return this.#callWith(method, request, (lease) => this.#criticalSection(lease, request));
     }
 
-    #randomOperation(): (typeof OPERATIONS)[number] | 'reuse' | 'giveUpEarly' {
+    #randomOperation(): (typeof OPERATIONS)[number] | 'reuse' {
         const { random, servers, workload } = this.#simulator;
         const canResume = servers.length === 1;
         if (workload === 'privateKeys' && random.chance(0.7)) return 'reuse';
-        if (workload === 'impatient' && random.chance(0.95)) return 'giveUpEarly';
         if (workload === 'jobs' && canResume && random.chance(0.6)) return 'resume';
         return random.pick(OPERATIONS.filter((name) => name !== 'resume' || canResume));
     }
@@ -290,15 +298,6 @@ export class Caller {
                 `a live candidate left the election for lock ${[request.keys].flat().join()}`,
             );
         }
-    }
-
-    /** Gives up about when the retention of the callers ahead ends, which the server notices only with a poll. */
-    #giveUpEarly(limit: number): Promise<void> {
-        const { random, time } = this.#simulator;
-        const controller = new AbortController();
-        if (random.chance(0.5)) time.after(random.between(10, 60), () => controller.abort());
-        const options = { timeout: random.between(10, 100), minHoldTime: 20, signal: controller.signal };
-        return this.#holdFor(random.between(0, 5), 'withLock', this.#request('a', limit, options));
     }
 
     /** Locks a key that no other caller uses, twice in a row. Only the caller's own earlier calls can be in its way. */

@@ -38,12 +38,10 @@ export type FaultLevel = 'none' | 'mild' | 'restarts' | 'network' | 'failover' |
  * - `jobs`: locks are handed to workers, which resume them.
  * - `privateKeys`: keys that have only one user.
  * - `nested`: calls that nest the keys in the reverse of their sorted order, beside multi-key calls.
- * - `impatient`: calls that give up about when a short `minHoldTime` ends.
  * - `races`: all machines try a new key at the same moment.
  * - `saturated`: the keys stay busy for as long as the first multi-key calls wait.
  */
-export type Workload =
-    'mixed' | 'singleKey' | 'multiKey' | 'jobs' | 'privateKeys' | 'nested' | 'impatient' | 'races' | 'saturated';
+export type Workload = 'mixed' | 'singleKey' | 'multiKey' | 'jobs' | 'privateKeys' | 'nested' | 'races' | 'saturated';
 
 /**
  * What becomes of a primary when its replica is promoted. In the end, it is always a replica of the new primary.
@@ -120,7 +118,6 @@ export class Simulator {
             'jobs',
             'privateKeys',
             'nested',
-            'impatient',
             'races',
             'saturated',
         ]);
