@@ -80,12 +80,12 @@ export class Caller {
         await Promise.all(this.#nestedCalls);
     }
 
-    /** Tries a key once, and again after each error. Resolves to whether it ever got the lock. */
-    async race(key: string): Promise<boolean> {
+    /** Tries the keys once, and again after each error. Resolves to whether it ever got the lock. */
+    async race(keys: readonly string[]): Promise<boolean> {
         let hasWon = false;
         const tryOnce = async (): Promise<void> => {
             await this.#open();
-            await this.#holdFor(50, 'tryAcquire', this.#request(key, 1, {}), () => (hasWon = true));
+            await this.#holdFor(50, 'tryAcquire', this.#request(keys, 1, {}), () => (hasWon = true));
         };
         while (!(await this.#completes(tryOnce()))) await this.#simulator.time.sleep(100);
         return hasWon;

@@ -21,7 +21,7 @@ interface Grant {
     readonly isHeld: () => boolean;
 }
 
-export interface Hold extends Grant {
+interface Hold extends Grant {
     /** Null for a foreign client. */
     readonly machine: Machine | null;
     /** Infinity while the critical section is running. */

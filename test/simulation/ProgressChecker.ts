@@ -1,7 +1,7 @@
+import type { Lease } from '../../src/index';
 import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
 import { parseHolderId } from '../../src/store/holderId';
 import type { FakeServer } from './FakeServer';
-import type { Hold } from './InvariantChecker';
 import type { Ledger, Tenure } from './Ledger';
 import type { Claim } from './ReportChecker';
 import type { Simulator } from './Simulator';
@@ -16,6 +16,12 @@ interface Wait {
     readonly startedAt: number;
     /** Infinity while it lasts. */
     endedAt: number;
+}
+
+/** A critical section on one key, until the end of its `minHoldTime`. */
+interface Hold extends Pick<Wait, 'machine' | 'limit' | 'endedAt'> {
+    readonly key: string;
+    readonly lease?: Lease;
 }
 
 /** What the checker reads, and the other checkers record. */
@@ -95,15 +101,17 @@ export class ProgressChecker {
         return this.#waits.some((wait) => wait.keys.length > 1 && wait.startedAt < time && isWaiting(wait));
     }
 
-    /** Every caller of a key has tried it, and has been told that another has it. */
-    checkRaceWithoutWinner(key: string, startedAt: number): void {
+    /** Every caller of some keys has tried them, and has been told that another has them. */
+    checkRaceWithoutWinner(keys: readonly string[], startedAt: number): void {
         const { commandTimeoutMs, servers } = this.#simulator;
         const isExcused = (server: FakeServer): boolean =>
-            this.#history.ledger.tenures(server, key).some(({ holderId }) => this.#isUnreleasable(holderId, server));
+            keys
+                .flatMap((key) => this.#history.ledger.tenures(server, key))
+                .some(({ holderId }) => this.#isUnreleasable(holderId, server));
         if (servers.some(isExcused)) return;
         // The winner of a Redlock's coordinator cannot wait indefinitely for the others to give their votes back.
         if (servers.length > 1 && this.#simulator.disturbedUntil > startedAt + commandTimeoutMs) return;
-        this.#reportViolation(`lock ${key} was free, but none of the simultaneous tries won it`);
+        this.#reportViolation(`lock ${keys.join()} was free, but none of the simultaneous tries won it`);
     }
 
     #checkHolderIds(): void {

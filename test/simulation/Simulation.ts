@@ -72,21 +72,22 @@ export class Simulation {
         await this.#expect(() => time.now > settledAt, 60_000, 'the faults never healed');
     }
 
-    /** Lets all live machines try a new key at the same moment, again and again, as the hosts of a scheduled job do. */
+    /** Lets all live machines try new keys at the same moment, again and again, as the hosts of a scheduled job do. */
     #planRaces(): void {
-        const { time } = this.#simulator;
-        const race = (key: string): void => {
+        const { random, time } = this.#simulator;
+        const race = (keys: readonly string[]): void => {
             const startedAt = time.now;
             let refusalsLeft = this.#locks.size;
             for (const [machine, lock] of this.#locks) {
                 this.#startCaller(machine, lock, 0, async (caller) => {
-                    if (!(await caller.race(key))) refusalsLeft -= 1;
-                    if (refusalsLeft === 0) this.#checker.progress.checkRaceWithoutWinner(key, startedAt);
+                    if (!(await caller.race(keys))) refusalsLeft -= 1;
+                    if (refusalsLeft === 0) this.#checker.progress.checkRaceWithoutWinner(keys, startedAt);
                 });
             }
         };
         for (let delay = 0; delay < FAULT_WINDOW_MS; delay += RACE_INTERVAL_MS) {
-            time.after(delay, () => race(`race${delay}`), null);
+            const keys = random.chance(0.6) ? [`race${delay}`] : [`race${delay}a`, `race${delay}b`];
+            time.after(delay, () => race(keys), null);
         }
     }
 
