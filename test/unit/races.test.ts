@@ -94,6 +94,20 @@ suite('Races and slow replies', () => {
         assert.lengthOf(leases.filter(Boolean), 1);
     });
 
+    test('a multi-key try does not give up while its own partial grant may be refusing a rival', async () => {
+        const acquire = store.acquire.bind(store);
+        // A rival takes one key ahead of each of the first attempts, and is refused the other.
+        const refusals = ['b', 'a', 'b'];
+        store.acquire = async (key, ...args) => {
+            if (key !== refusals[0]) return acquire(key, ...args);
+            refusals.shift();
+            await nextIteration();
+            return { status: 'contended', ticket: 2, retryIn: 0, holderId: undefined };
+        };
+        assert.isNotNull(await lock.tryAcquire(null, ['a', 'b']));
+        assert.isEmpty(refusals);
+    });
+
     test('a multi-key call grows patient enough to renew its earlier keys, even without autoRenew', async () => {
         const rival = await openLock({}, store);
         const renew = store.renew.bind(store);
@@ -180,14 +194,16 @@ suite('Races and slow replies', () => {
         }
     });
 
-    test('a refused multi-key try does not wait for its last rollback', async () => {
+    test('a multi-key try that is refused again has no second rollback to wait for', async () => {
         await lock.acquire(null, 'held');
-        const [release, reply] = [store.release.bind(store), new Gate()];
-        let rollbacks = 0;
-        store.release = (terms) => (++rollbacks === 2 ? reply.opened.then(() => release(terms)) : release(terms));
-        let result: Lease | null | undefined;
-        void lock.tryAcquire(null, ['free', 'held']).then((lease) => (result = lease));
-        await waitFor(() => result === null && rollbacks === 2).finally(() => reply.open());
+        const release = store.release.bind(store);
+        const releasedKeys: string[] = [];
+        store.release = (terms) => {
+            releasedKeys.push(terms.key);
+            return release(terms);
+        };
+        assert.isNull(await lock.tryAcquire(null, ['free', 'held']));
+        assert.deepEqual(releasedKeys, ['free']);
     });
 
     test('after an outage, a multi-key waiter whose other key is slow does not delay other waiters', async () => {
