@@ -189,7 +189,7 @@ suite('Cost at scale', () => {
             assert.isAtMost(await redis.scriptCalls(), 4 * 1000 + 1);
         });
 
-        test('a timeout takes four scripts, which read the lock five times, with 1,000 waiters', async () => {
+        test('a timeout takes four scripts, which read six strings, with 1,000 waiters', async () => {
             const timeout = LONG_MS;
             await resetCounts();
             const waiters = times(1000, () => assertRejects(lock.acquire(null, 'key', { timeout }), 'LOCK_TIMEOUT'));
@@ -199,7 +199,7 @@ suite('Cost at scale', () => {
             await Promise.all(waiters);
             await queued(0);
             assert.strictEqual(await redis.scriptCalls(), 4 * 1000);
-            assert.isAtMost(await callsOf('get'), 5 * 1000);
+            assert.isAtMost(await callsOf('get'), 6 * 1000);
             assert.isAtMost(await callsOf('zrangebyscore'), 3 * 1000);
         });
 
@@ -257,7 +257,8 @@ suite('Cost at scale', () => {
             await waitFor(() => redis.client.exists('key'), 0);
             await resetCounts();
             assert.isNumber(await firstWriter?.poll(), 'the reply should be a fencing token');
-            assert.strictEqual(await callsOf('zrange'), 1);
+            // The other one drops the records of their reservations.
+            assert.strictEqual(await callsOf('zrange'), 2);
         });
 
         suite('behind 1,000 waiters of a paused client', () => {
