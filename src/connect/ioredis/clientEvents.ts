@@ -99,11 +99,16 @@ function observeCluster(cluster: ClusterClient, address: string, events: ClientE
         onDuplicateError(node, (error) => events.onError({ address: nodeAddress, error }));
     });
 
+    const reportIfEmpty = (): void => {
+        if (cluster.nodes('all').length > 0) return;
+        events.onError({ address, error: new Error('the Cluster announces no address for any hash slot') });
+    };
+    // ioredis 6.0 becomes ready even then, which would make the error obsolete.
+    cluster.on('ready', reportIfEmpty);
+
     let owners: (string | undefined)[] = [];
     cluster.on('refresh', () => {
-        if (cluster.nodes('all').length === 0) {
-            events.onError({ address, error: new Error('the Cluster announces no address for any hash slot') });
-        }
+        reportIfEmpty();
         const previousOwners = owners;
         owners = slotOwners(cluster);
         for (const previous of new Set(previousOwners.filter((owner, slot) => owner !== owners[slot]))) {
