@@ -18,6 +18,21 @@ suite('Races and slow replies', () => {
         lock = await openLock({}, store);
     });
 
+    /** Lists what the store receives from now on, such as `acquire a`. */
+    function recordRequests(): string[] {
+        const [acquire, release] = [store.acquire.bind(store), store.release.bind(store)];
+        const requests: string[] = [];
+        store.acquire = (key, ...args) => {
+            requests.push(`acquire ${key}`);
+            return acquire(key, ...args);
+        };
+        store.release = (terms) => {
+            requests.push(`release ${terms.key}`);
+            return release(terms);
+        };
+        return requests;
+    }
+
     test('minHoldTime does not apply to a grant that an aborted caller never received', async () => {
         const outcomes = new Set<boolean>();
         for (let ticks = 0; ticks < 50; ticks++) {
@@ -108,6 +123,22 @@ suite('Races and slow replies', () => {
         assert.isEmpty(refusals);
     });
 
+    test('a multi-key call that has yielded once does not wait out of order, which would stall the next', async () => {
+        const rival = await openLock({}, store);
+        const b = await rival.acquire(null, 'b');
+        const waiter = lock.acquire(null, ['a', 'b']);
+        await waitForWaiters(rival, 'b', 1);
+        const a = await rival.acquire(null, 'a');
+        await waitForWaiters(rival, 'b', 1);
+        const requests = recordRequests();
+        await b.release();
+        await waitFor(() => requests.includes('release a'));
+        const attempt = requests.slice(requests.lastIndexOf('acquire b'), requests.lastIndexOf('release b'));
+        assert.deepEqual(attempt, ['acquire b', 'acquire a']);
+        await a.release();
+        await waiter;
+    });
+
     test('a multi-key call grows patient enough to renew its earlier keys, even without autoRenew', async () => {
         const rival = await openLock({}, store);
         const renew = store.renew.bind(store);
@@ -196,14 +227,9 @@ suite('Races and slow replies', () => {
 
     test('a multi-key try that is refused again has no second rollback to wait for', async () => {
         await lock.acquire(null, 'held');
-        const release = store.release.bind(store);
-        const releasedKeys: string[] = [];
-        store.release = (terms) => {
-            releasedKeys.push(terms.key);
-            return release(terms);
-        };
+        const requests = recordRequests();
         assert.isNull(await lock.tryAcquire(null, ['free', 'held']));
-        assert.deepEqual(releasedKeys, ['free']);
+        assert.deepEqual(requests, ['acquire free', 'acquire held', 'release free', 'acquire held']);
     });
 
     test('after an outage, a multi-key waiter whose other key is slow does not delay other waiters', async () => {
