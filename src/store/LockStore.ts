@@ -138,6 +138,8 @@ export interface Contended {
     readonly retryIn: number;
     /** The value of the lock key, which may be application data. Undefined if the lock is shared. */
     readonly holderId: string | undefined;
+    /** Whether a queued caller is behind another waiter, or a reservation. */
+    readonly hasWaiterAhead?: boolean;
     /** The caller has not been queued, because it found `maxWaiters` waiters ahead of it. */
     readonly isQueueFull?: true;
     /** The Redlock coordinator did not refuse this try, so its rivals may be tries that lost there and are leaving. */

@@ -273,7 +273,13 @@ export class RedisStore implements LockStore {
         const retryIn = Math.min(pollInterval, untilExpiry) + position * POLL_DELAY_PER_POSITION_MS;
         // With a fixed limit, all waiters far back in a long queue would poll at the same moment.
         const limit = Math.round((MAX_POLL_INTERVAL_MS * (1 + Math.random())) / 2);
-        return { status: 'contended', ticket, holderId, retryIn: Math.min(retryIn, limit) };
+        return {
+            status: 'contended',
+            ticket,
+            holderId,
+            hasWaiterAhead: position > 0,
+            retryIn: Math.min(retryIn, limit),
+        };
     }
 
     /** Returns the nonce for a poll, which replaces the previous one. It is noted now, because a handoff can overtake the reply. */

@@ -139,6 +139,18 @@ suite('Races and slow replies', () => {
         await waiter;
     });
 
+    test('a multi-key call gives its earlier keys up at once if others are waiting for the next', async () => {
+        const blocker = await lock.acquire(null, 'b');
+        const ahead = lock.withLock(null, 'b', () => undefined);
+        await waitForWaiters(lock, 'b', 1);
+        const requests = recordRequests();
+        const waiter = lock.acquire(null, ['a', 'b']);
+        await waitFor(() => requests.includes('release a'));
+        assert.deepEqual(requests.slice(0, 3), ['acquire a', 'acquire b', 'release a']);
+        await blocker.release();
+        await Promise.all([ahead, waiter]);
+    });
+
     test('a multi-key call grows patient enough to renew its earlier keys, even without autoRenew', async () => {
         const rival = await openLock({}, store);
         const renew = store.renew.bind(store);
