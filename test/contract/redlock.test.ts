@@ -204,6 +204,30 @@ suite('Redlock', () => {
         assert.isNotNull(await trying);
     });
 
+    test('keeps a candidate waiting while the first node denies its scripts', async () => {
+        const [leader, standby] = [await open(), await open()];
+        const lease = await leader.acquire(null, 'key');
+        const election = standby.campaign(null, 'key', () => undefined);
+        await waitForWaiters(leader, 'key', 1);
+        await nodes[0].client.acl('SETUSER', 'default', '-evalsha');
+        try {
+            await Promise.race([election.done, waitFor(() => nodes[1].client.zcard(queueKey('key')), 1)]);
+            await lease.release();
+            await waitFor(() => election.isLeader);
+        } finally {
+            await nodes[0].client.acl('SETUSER', 'default', '+evalsha');
+        }
+    });
+
+    test('ends a wait with a permanent error that all nodes have', async () => {
+        const lock = await open();
+        await lock.acquire(null, 'key');
+        const waiter = lock.acquire(null, 'key', { timeout: Infinity });
+        await waitForWaiters(lock, 'key', 1);
+        for (const { client } of nodes) await client.multi().del('key').lpush('key', 'application data').exec();
+        assert.include((await assertRejects(waiter, 'SERVER_REFUSED')).message, 'WRONGTYPE');
+    });
+
     test('never reports an unused key as taken while the first node is paused', async () => {
         const lock = await open();
         nodes[0].pause();
