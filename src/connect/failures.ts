@@ -153,8 +153,8 @@ export function isReplyError(error: unknown): boolean {
 /** Converts an error of ioredis into a lock error that names the address, the cause and a remedy. */
 export function classifyFailure(error: unknown, address: string, phase: ConnectionPhase): LockError {
     const reason = describe(error);
-    // Credentials that used to work have been rotated, and the next connection attempt looks them up again.
-    const isRotation = phase === 'open' && BAD_CREDENTIALS.test(reason);
+    // Credentials or certificates that used to work are being rotated, and each connection attempt reads them again.
+    const isRotation = phase === 'open' && (BAD_CREDENTIALS.test(reason) || BAD_CERTIFICATE.test(reason));
     // The topology has proved right, so a redirection ends with the failover or the migration that causes it.
     const isRerouting = phase !== 'opening' && REDIRECTION.test(reason);
     const isOutage = isRotation || isRerouting;
