@@ -191,7 +191,7 @@ function sentinelOverrides(settings: Settings, sentinelCount: number): RedisOpti
         // By default, the detector would miss failovers for a minute after a Sentinel restarts.
         sentinelReconnectStrategy: () => backoff.nextDelay(),
         sentinelCommandTimeout: discoveryTimeout(settings, sentinelCount),
-        // Fail pending commands after one round of the Sentinels. RedisConnection starts the next round.
+        // Fail pending commands after one round of the Sentinels. Driver starts the next round.
         sentinelRetryStrategy: () => null,
     };
 }
@@ -200,7 +200,7 @@ function clusterOverrides(settings: Settings, seedCount: number): ClusterOptions
     return {
         lazyConnect: true,
         slotsRefreshTimeout: discoveryTimeout(settings, seedCount),
-        // Fail pending commands after one round of the seeds. RedisConnection starts the next round.
+        // Fail pending commands after one round of the seeds. Driver starts the next round.
         enableOfflineQueue: true,
         clusterRetryStrategy: () => null,
         clusterNodeRetryStrategy: null,

@@ -10,7 +10,7 @@ import { TLSSocket } from 'node:tls';
 import { tcpHandleOf } from './internals';
 import type { NodeClient } from './RedisClient';
 
-/** Makes each socket of a client end with a reset, whoever closes it, unless all its requests have been answered. */
+/** Makes each socket of a client end with a reset, unless it is closed with `end` and all its requests get their reply. */
 export function resetAbandonedSockets(client: NodeClient): void {
     client.on('connect', () => {
         const socket = client.stream;
