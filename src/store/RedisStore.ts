@@ -193,13 +193,17 @@ export class RedisStore implements LockStore {
     ): Promise<Reply> {
         const request = this.#releases.beginRequest(key, holderId);
         try {
-            const reply = await send();
+            let reply = await send();
             const refusal = refusalOf(reply);
-            if (refusal === undefined || !this.#releases.mayHaveOvertaken(request, refusal.holderId)) return reply;
-            await this.#releases.deliverBefore(request);
-            return await send();
-        } finally {
-            this.#releases.endRequest(request);
+            if (refusal !== undefined && this.#releases.mayHaveOvertaken(request, refusal.holderId)) {
+                await this.#releases.deliverBefore(request);
+                reply = await send();
+            }
+            this.#releases.endRequest(request, 'answered');
+            return reply;
+        } catch (error) {
+            this.#releases.endRequest(request, 'failed');
+            throw error;
         }
     }
 

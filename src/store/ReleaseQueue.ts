@@ -10,7 +10,7 @@ import type { Release } from './LockStore';
 /** Enough for the releases within a typical replication lag. */
 const RECENT_RELEASE_COUNT = 1000;
 
-/** An acquire, transfer, renewal or inspection that has not settled. */
+/** An acquire, transfer, renewal or inspection. */
 export interface PendingRequest {
     readonly key: string;
     readonly holderId: string | undefined;
@@ -18,6 +18,8 @@ export interface PendingRequest {
     readonly sequence: number;
     /** Noted at the start, because a release that is retried can finish before this request's reply is read. */
     readonly earlierReleases: readonly PendingRelease[];
+    /** One that has `failed` may still be on its way to the server, behind a release that was sent before it failed. */
+    status: 'unsettled' | 'answered' | 'failed';
     node: ListNode<PendingRequest> | undefined;
     /** Present if a release has overtaken the request, and waits for its end. */
     onEnd: (() => void)[] | undefined;
@@ -94,14 +96,23 @@ export class ReleaseQueue {
     beginRequest(key: string, holderId: string | undefined): PendingRequest {
         const sequence = this.#sequence;
         const earlierReleases = this.#releasesBefore(key, sequence);
-        const request: PendingRequest = { key, holderId, sequence, earlierReleases, node: undefined, onEnd: undefined };
+        const request: PendingRequest = {
+            key,
+            holderId,
+            sequence,
+            earlierReleases,
+            status: 'unsettled',
+            node: undefined,
+            onEnd: undefined,
+        };
         request.node = this.#requests.listFor(key, sequenceOf(holderId ?? '')).add(request);
         return request;
     }
 
-    endRequest({ node, onEnd }: PendingRequest): void {
-        node?.remove();
-        onEnd?.forEach((callback) => callback());
+    endRequest(request: PendingRequest, status: 'answered' | 'failed'): void {
+        request.status = status;
+        request.node?.remove();
+        request.onEnd?.forEach((callback) => callback());
     }
 
     /**
@@ -139,6 +150,7 @@ export class ReleaseQueue {
     async #attempt(pending: PendingRelease): Promise<boolean> {
         const { release } = pending;
         pending.retry?.remove();
+        const earlierRequests = this.#requestsBefore(pending);
         let wasHeld: boolean;
         try {
             wasHeld = Boolean(await this.#send(release));
@@ -149,9 +161,11 @@ export class ReleaseQueue {
             throw error;
         }
         // In the same tick as the reply. A request whose reply came just before may still count, which does no harm.
-        const overtaken = this.#requestsBefore(pending);
+        const overtaken = earlierRequests.filter(({ status }) => status !== 'answered');
         if (overtaken.length > 0) {
-            const ends = overtaken.map((request) => new Promise<void>((end) => (request.onEnd ??= []).push(end)));
+            const ends = overtaken
+                .filter(({ status }) => status === 'unsettled')
+                .map((request) => new Promise<void>((end) => (request.onEnd ??= []).push(end)));
             pending.sending = Promise.all(ends).then(() => this.#attempt(pending));
             pending.sending.catch(() => undefined);
         } else {

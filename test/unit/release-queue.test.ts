@@ -120,6 +120,17 @@ suite('The release queue of a RedisStore', () => {
         assert.isFalse(await result);
     });
 
+    test('repeats a release if a request of its holder was given up meanwhile, and so may run after it', async () => {
+        const failure = assertRejects(request('a'));
+        const released = release('a');
+        await answer(0, outageError());
+        await answer(1, false);
+        await answer(2, true);
+        await Promise.all([failure, released]);
+        assert.deepEqual(names(), ['request a', 'release a', 'release a']);
+        assert.isFalse(store.hasPendingReleases);
+    });
+
     test('repeats a release after the request of its holder that it overtook, and reports the first reply', async () => {
         void request('a');
         const released = release('a');
