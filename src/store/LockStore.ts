@@ -93,6 +93,9 @@ export interface LockStore {
 
     /** Finds the keys that match a Redis glob pattern and may be locked by one of our holders. */
     list(pattern: string): Promise<string[]>;
+
+    /** Resolves if any free key could be granted now, and otherwise rejects as `acquire` would. Leaves no data. */
+    checkHealth(): Promise<void>;
 }
 
 /** Gives up whatever one holder id has on one key. Times are on the monotonic clock. */

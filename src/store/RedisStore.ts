@@ -1,10 +1,11 @@
 import { randomUUID } from 'node:crypto';
-import { isKeyUnreadable } from '../connect/failures';
+import { isKeyForbidden, isKeyUnreadable } from '../connect/failures';
 import type { Primary, RedisConnection } from '../connect/RedisConnection';
 import type { Settings } from '../config/settings';
 import { badArgument } from '../errors';
+import { RESERVED_MARKER } from '../keys';
 import { timeUntil } from '../time';
-import { hasStrayBraces, scriptKeysFor } from './auxiliaryKeys';
+import { hasHashTag, hasStrayBraces, scriptKeysFor } from './auxiliaryKeys';
 import type { ScriptKeys } from './auxiliaryKeys';
 import { escapeGlob } from './glob';
 import { GracePeriod } from './GracePeriod';
@@ -16,6 +17,7 @@ import { ReleaseQueue } from './ReleaseQueue';
 import {
     ACQUIRE,
     CHANNEL_PREFIX,
+    CHECK_HEALTH,
     INSPECT,
     RELEASE,
     RENEW,
@@ -39,6 +41,9 @@ const KEEP_EXPIRY_MS = 1;
 const HANDOFF_MESSAGE = /^(\d+) (\S+) (.*)$/s;
 
 const SCAN_BATCH_SIZE = 1000;
+
+/** Follows the key prefix. The marker keeps it apart from every lock. */
+const HEALTH_KEY = `${RESERVED_MARKER}:health`;
 
 /** A reply that an undelivered release may have caused. Without a holder id, that can be any release of the key. */
 interface Refusal {
@@ -178,6 +183,14 @@ export class RedisStore implements LockStore {
         return [...lockKeys].map((lockKey) => lockKey.slice(prefix.length));
     }
 
+    async checkHealth(): Promise<void> {
+        const prefix = this.#settings.key_prefix;
+        const [healthKey] = this.#keysFor(`${HEALTH_KEY}:{0}`);
+        // A hash tag in the prefix confines all locks to one slot.
+        const keys = hasHashTag(prefix) ? [healthKey] : await this.#connection.keyPerPrimary(prefix + HEALTH_KEY);
+        await Promise.all(keys.map((key) => this.#sendHealthCheck(key)));
+    }
+
     /**
      * Sends a request at once. If it is refused while an earlier release of its key by this client is still undelivered,
      * as after an outage, delivers that release and sends the request again.
@@ -235,6 +248,20 @@ export class RedisStore implements LockStore {
         if (grace.length === 0 && this.#gracePeriod.mayHaveRestarted)
             return this.#sendAcquire(key, holderId, ttl, ticket, maxWaiters);
         return { status: 'granted', fencingToken: reply };
+    }
+
+    async #sendHealthCheck(key: string): Promise<void> {
+        const grace = this.#gracePeriod.grantArguments();
+        try {
+            const reply = (await this.#connection.runReplicated(CHECK_HEALTH, [key], grace, isSuccess)) as
+                1 | GraceReply;
+            if (reply !== 1) throw this.#gracePeriod.error(this.#connection.addressOf(key), reply[1]);
+        } catch (error) {
+            // An ACL may restrict the user to the application's own keys. The refusal shows that the server responds.
+            if (isKeyForbidden(error)) return;
+            throw error;
+        }
+        if (grace.length === 0 && this.#gracePeriod.mayHaveRestarted) await this.#sendHealthCheck(key);
     }
 
     #sendRelease({ key, holderId, retainUntil, returnTo }: Release): Promise<unknown> {
@@ -322,7 +349,7 @@ export class RedisStore implements LockStore {
     }
 }
 
-/** Whether ACQUIRE, TRANSFER or RENEW succeeded, and therefore wrote. */
+/** Whether ACQUIRE, TRANSFER, RENEW or CHECK_HEALTH succeeded, and therefore wrote. */
 function isSuccess(reply: unknown): boolean {
     return typeof reply === 'number' && reply > 0;
 }

@@ -18,14 +18,16 @@ const HASH_TAG = /^[^{]*\{[^}]+\}/;
  * sharding proxy keeps them on one server. The reserved marker separates them from application data and other locks.
  */
 export function scriptKeysFor(lockKey: string): ScriptKeys {
-    const base =
-        lockKey.includes('{') && HASH_TAG.test(lockKey)
-            ? `${lockKey}:${RESERVED_MARKER}`
-            : `${lockKey}:${RESERVED_MARKER}:{${lockKey}}`;
+    const base = hasHashTag(lockKey) ? `${lockKey}:${RESERVED_MARKER}` : `${lockKey}:${RESERVED_MARKER}:{${lockKey}}`;
     return [lockKey, `${base}:queue`, `${base}:holders`, `${base}:standby`, `${base}:acquired`];
+}
+
+/** Whether a part in braces decides the hash slot of the key, whatever is appended to it. */
+export function hasHashTag(key: string): boolean {
+    return key.includes('{') && HASH_TAG.test(key);
 }
 
 /** Whether the key has braces that form no hash tag, so that no auxiliary key can share its hash slot. */
 export function hasStrayBraces(lockKey: string): boolean {
-    return /[{}]/.test(lockKey) && !HASH_TAG.test(lockKey);
+    return /[{}]/.test(lockKey) && !hasHashTag(lockKey);
 }

@@ -356,6 +356,27 @@ return nowMicros
 `);
 
 /**
+ * Runs the commands of an uncontended {@link ACQUIRE}, and undoes the write before another client can see it. Its only
+ * key is one that no lock can have.
+ *
+ * - ARGV[1], ARGV[2]: (optional) grace period, as ARGV[6] and ARGV[7] of {@link ACQUIRE}
+ *
+ * Reply: 1, or a {@link GraceReply}.
+ *
+ * Postcondition: nothing has changed.
+ */
+export const CHECK_HEALTH = defineScript(`
+${GRACE_PERIOD_HELPER}
+local grace = graceRemaining(ARGV[1], ARGV[2])
+if grace > 0 then return { 'grace', grace } end
+redis.call('exists', KEYS[1])
+redis.call('set', KEYS[1], '', 'px', ${RESERVATION_TTL_MS})
+redis.call('del', KEYS[1])
+redis.call('time')
+return 1
+`);
+
+/**
  * Transfers an exclusive lock to a new holder id.
  *
  * - ARGV[1]: previous holder id

@@ -1,4 +1,3 @@
-import { Command } from 'ioredis';
 import { formatAddress } from '../../config/Endpoint';
 import type { LockError } from '../../errors';
 import { Backoff } from '../../retry';
@@ -6,6 +5,7 @@ import { startTimer, stopTimer } from '../../time';
 import type { Script } from '../Script';
 import { checkClusterNode, clusterAddressOf, observeClient } from './clientEvents';
 import type { ClientEvents } from './clientEvents';
+import { hashSlotOf, KeyFinder, readSlotOwners } from './hashSlots';
 import { verifyClient } from './internals';
 import { isClusterClient } from './RedisClient';
 import type { Argument, NodeClient, RedisClient } from './RedisClient';
@@ -40,6 +40,7 @@ export class Driver {
     readonly #refreshOptions: () => void;
     /** Under load, combines commands into fewer socket writes. It does not change their order. */
     readonly #batcher: WriteBatcher | undefined;
+    readonly #keyFinder = new KeyFinder();
     #stallDetector: StallDetector | undefined;
     #subscription: Subscription | undefined;
     #reconnectTimer: NodeJS.Timeout | undefined;
@@ -131,9 +132,19 @@ export class Driver {
     primaryOf(key: string): Primary | undefined {
         const client = this.#client;
         if (!isClusterClient(client)) return toPrimary(client, this.address);
-        const owner = client.slots[new Command('get', [key]).getSlot() ?? 0]?.[0];
+        const owner = client.slots[hashSlotOf(key)]?.[0];
         const node = client.nodes('master').find((primary) => clusterAddressOf(primary) === owner);
         return node && toPrimary(node, formatAddress(node.options));
+    }
+
+    /**
+     * Returns a key that starts with the stem for each primary that serves any. Never rejects.
+     *
+     * @param limitMs for how long to wait for the current slot map of a Cluster
+     */
+    async keyPerPrimary(stem: string, limitMs: number): Promise<string[]> {
+        const owners = isClusterClient(this.#client) ? await readSlotOwners(this.#client, limitMs) : [];
+        return this.#keyFinder.find(stem, owners);
     }
 
     /**

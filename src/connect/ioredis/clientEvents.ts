@@ -1,5 +1,6 @@
 /* Translates the events of standalone, Sentinel and Cluster clients into one vocabulary. */
 import { isConnectionClosed, UNEXPLAINED_CLOSE } from '../failures';
+import { slotOwners } from './hashSlots';
 import { isClusterClient } from './RedisClient';
 import type { ClusterClient, NodeClient, RedisClient } from './RedisClient';
 import { resetAbandonedSockets } from './socketReset';
@@ -127,10 +128,6 @@ function onDuplicateError(node: NodeClient, listener: (error: Error) => void): v
         client.on('error', listener);
         return client;
     };
-}
-
-function slotOwners(cluster: ClusterClient): (string | undefined)[] {
-    return cluster.slots.map((addresses) => addresses?.[0]);
 }
 
 /** Formats the address as it appears in the slot map. */

@@ -1,0 +1,48 @@
+/* Which primary of a Cluster serves which keys. */
+import { Command } from 'ioredis';
+import { waitAtMost } from '../../time';
+import type { ClusterClient } from './RedisClient';
+
+/** Identifies the primary of each hash slot. */
+type SlotOwners = (string | undefined)[];
+
+type SlotRange = [first: number, last: number, primary: [host: string, port: number, id: string]];
+
+const SLOT_COUNT = 16_384;
+
+/** The numbers below 110,000 cover all hash slots. The rest is for a stem that opens the hash tag itself. */
+const MAX_HASH_TAG = 300_000;
+
+export function hashSlotOf(key: string): number {
+    return new Command('get', [key]).getSlot() ?? 0;
+}
+
+/** The addresses that the client knows. It learns of a resharding only when one of its requests is redirected. */
+export function slotOwners(cluster: ClusterClient): SlotOwners {
+    return cluster.slots.map((addresses) => addresses?.[0]);
+}
+
+/** Asks a node, and falls back on {@link slotOwners} if it fails to reply within the limit, in ms. */
+export async function readSlotOwners(cluster: ClusterClient, limit: number): Promise<SlotOwners> {
+    const ranges = await waitAtMost(cluster.call('cluster', 'slots'), limit).catch(() => undefined);
+    if (ranges === undefined) return slotOwners(cluster);
+    const owners: SlotOwners = Array.from({ length: SLOT_COUNT });
+    for (const [first, last, [, , id]] of ranges as SlotRange[]) owners.fill(id, first, last + 1);
+    return owners;
+}
+
+/** Finds a key for each primary by trying hash tags. That is slow for one with few slots, so it remembers them. */
+export class KeyFinder {
+    #tags: readonly number[] = [];
+
+    /** Slots without a primary count as those of one more. Without any slots, the result is a single key. */
+    find(stem: string, owners: SlotOwners): string[] {
+        const keyFor = (tag: number): string => `${stem}:{${tag}}`;
+        const missing = new Set(owners.length === 0 ? [undefined] : owners);
+        const isNeeded = (tag: number): boolean => missing.delete(owners[hashSlotOf(keyFor(tag))]);
+        const tags = this.#tags.filter(isNeeded);
+        for (let tag = 0; missing.size > 0 && tag < MAX_HASH_TAG; tag++) if (isNeeded(tag)) tags.push(tag);
+        this.#tags = tags;
+        return tags.map(keyFor);
+    }
+}
