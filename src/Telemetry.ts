@@ -1,169 +1,232 @@
 import { format } from 'node:util';
-import { Descriptor } from 'pip-services4-components-node';
-import type { IContext, IReferences } from 'pip-services4-components-node';
-import { asContext } from './context';
+import type { IReferences } from 'pip-services4-components-node';
 import type { LockContext } from './context';
-import { errorCode, formatKeys, isQueueFullError } from './errors';
+import { badArgument, formatKeys, isLockError, isQueueFullError } from './errors';
+import type { LockKeys } from './keys';
+import { callEach } from './observability/callEach';
+import { COUNTERS, GAUGES } from './observability/LockEvent';
+import type {
+    CounterName,
+    GaugeEvent,
+    GaugeName,
+    LockEvent,
+    LockListener,
+    LockOperation,
+    LogEvent,
+    Outcome,
+} from './observability/LockEvent';
+import { loggerListener } from './observability/PlainLogger';
+import type { PlainLogger } from './observability/PlainLogger';
+import { ToolkitListener } from './observability/ToolkitListener';
+import { monotonicNow, startTimer } from './time';
 
-// The parts of the toolkit's ILogger, ICounters and ITracer that we use. Declared here to avoid a dependency on
-// pip-services4-observability-node.
+/** The toolkit's counters cannot ask for a value, so `lease.oldest_age` is published this often while it grows. */
+const AGE_INTERVAL_MS = 1000;
 
-type LogLevel = 'debug' | 'info' | 'warn';
+/** Reports one operation to the listeners that were there at its start. */
+export class Measurement {
+    /** On the monotonic clock. */
+    readonly startedAt = monotonicNow();
+    readonly #listeners: readonly LockListener[];
+    readonly #operation: LockOperation;
 
-interface Logger extends Record<LogLevel, (context: IContext, message: string, ...args: unknown[]) => unknown> {
-    error(context: IContext, error: Error, message: string, ...args: unknown[]): unknown;
-}
-
-interface Counters {
-    increment(name: string, value: number): unknown;
-    incrementOne(name: string): unknown;
-    last(name: string, value: number): unknown;
-    beginTiming(name: string): { endTiming(): unknown };
-}
-
-interface Tracer {
-    beginTrace(context: IContext, component: string, operation: string): Trace;
-}
-
-interface Trace {
-    endTrace(): unknown;
-    endFailure(error: unknown): unknown;
-}
-
-/** Ends a measurement. Receives the error if the measured operation failed. */
-export type EndMeasurement = (error?: unknown) => void;
-
-const COMPONENT = 'redis_lock';
-
-const COUNTERS = [
-    'acquire.exec_count',
-    'acquire.exec_errors',
-    'acquire.timeout',
-    'acquire.aborted',
-    'acquire.queue_full',
-    'lease.lost',
-    'renew.exec_errors',
-    'connection.lost',
-] as const;
-
-const GAUGES = ['acquire.waiting', 'lease.held'] as const;
-
-type Counter = (typeof COUNTERS)[number];
-type Gauge = (typeof GAUGES)[number];
-
-/** Lock clients that report to the same counters share their gauges. Otherwise each would overwrite the other's value. */
-const gaugeValues = new WeakMap<Counters, Partial<Record<Gauge, number>>>();
-
-/**
- * Reports to the loggers, counters and tracers among the component's references.
- *
- * No method throws: a faulty telemetry component must not affect locking.
- */
-export class Telemetry {
-    #loggers: readonly Logger[] = [];
-    #counters: readonly Counters[] = [];
-    #tracers: readonly Tracer[] = [];
-    /** This lock client's share of each gauge. */
-    readonly #gauges: Record<Gauge, number> = { 'acquire.waiting': 0, 'lease.held': 0 };
-    readonly #issuedWarnings = new Set<string>();
-
-    setReferences(references: IReferences): void {
-        const find = <T>(type: string): T[] => references.getOptional<T>(new Descriptor('*', type, '*', '*', '1.0'));
-        const previousCounters = this.#counters;
-        this.#loggers = find('logger');
-        this.#counters = find('counters');
-        this.#tracers = find('tracer');
-        // Move this client's share to the new counters, which will receive the matching decrements.
-        for (const gauge of GAUGES.filter((name) => this.#gauges[name] > 0)) {
-            publishGauge(previousCounters, gauge, -this.#gauges[gauge]);
-            publishGauge(this.#counters, gauge, this.#gauges[gauge]);
-        }
+    constructor(listeners: readonly LockListener[], operation: LockOperation) {
+        this.#listeners = listeners;
+        this.#operation = operation;
+        emit(listeners, { type: 'start', operation });
     }
 
+    /** Runs the work in the scope of every listener: at once and exactly once, whatever they do. */
+    run<T>(work: () => T | PromiseLike<T>): Promise<T> {
+        const enter = async ([listener, ...others]: readonly LockListener[]): Promise<T> => {
+            if (listener === undefined) return work();
+            let result: Promise<T> | undefined;
+            const proceed = (): Promise<T> => (result ??= enter(others));
+            callEach([listener], () => listener.runInScope?.(this.#operation, () => void proceed()));
+            return proceed();
+        };
+        return enter(this.#listeners);
+    }
+
+    end(outcome: Outcome, error?: unknown): void {
+        const duration = monotonicNow() - this.startedAt;
+        emit(this.#listeners, { type: 'end', operation: this.#operation, outcome, duration, error });
+    }
+
+    /** Contention and cancellation are not failures: under overload, a tracer would log a stack for every call. */
+    endWithError(error: unknown): Outcome {
+        let outcome: Outcome = 'failed';
+        if (isLockError(error, 'LOCK_ABORTED')) outcome = 'aborted';
+        else if (isLockError(error, 'LOCK_TIMEOUT')) outcome = isQueueFullError(error) ? 'queue_full' : 'timeout';
+        this.end(outcome, outcome === 'failed' ? error : undefined);
+        return outcome;
+    }
+}
+
+/**
+ * Turns what happens in one lock client into events, and passes them to its listeners: the toolkit's components, a
+ * plain logger, and those of the application. Without a listener, it creates no event and starts no timer.
+ *
+ * No reporting method throws: a faulty listener must not affect locking.
+ */
+export class Telemetry {
+    readonly #client = Symbol('RedisLock');
+    #toolkit: ToolkitListener | undefined;
+    #logger: LockListener | undefined;
+    readonly #added = new Set<LockListener>();
+    /** Those of the above that receive log events. */
+    #logListeners: readonly LockListener[] = [];
+    /** Those that receive the other events. */
+    #listeners: readonly LockListener[] = [];
+    #areMetricsInitialized = false;
+    readonly #gauges = new Map<GaugeName, number>();
+    /** The first key of each election that should have a leader. */
+    readonly #electionKeys = new Map<object, string>();
+    /** The holds that `lease.oldest_age` covers. */
+    readonly #renewedHolds = new Set<Measurement>();
+    #isAgeUpdateScheduled = false;
+    #session: { readonly isConnected: boolean } | undefined;
+    readonly #issuedWarnings = new Set<string>();
+
+    // Listeners
+
+    setReferences(references: IReferences): void {
+        this.#toolkit = new ToolkitListener(references);
+        this.#updateListeners();
+    }
+
+    /** @throws BadRequestException `BAD_ARGUMENT` */
+    setLogger(logger: PlainLogger): void {
+        this.#logger = loggerListener(logger);
+        this.#updateListeners();
+    }
+
+    /**
+     * @returns a function that removes the listener
+     * @throws BadRequestException `BAD_ARGUMENT`
+     */
+    addListener(listener: LockListener): () => void {
+        if (typeof listener?.onEvent !== 'function') {
+            throw badArgument('listener', 'must be an object with an onEvent method. For a logger, call setLogger.');
+        }
+        this.#added.add(listener);
+        this.#updateListeners();
+        return () => {
+            this.#added.delete(listener);
+            this.#updateListeners();
+        };
+    }
+
+    #updateListeners(): void {
+        const previous = this.#listeners;
+        const toolkit = this.#toolkit === undefined ? [] : [this.#toolkit];
+        const logger = this.#logger === undefined ? [] : [this.#logger];
+        this.#logListeners = [...toolkit.filter(({ logs }) => logs), ...logger, ...this.#added];
+        this.#listeners = [...toolkit.filter(({ measures }) => measures), ...this.#added];
+        if (!this.#areMetricsInitialized) return;
+        // A former listener would otherwise keep this client's share of the gauges for good.
+        const removed = previous.filter((listener) => !this.#listeners.includes(listener));
+        for (const name of GAUGES) emit(removed, { type: 'gauge', name, value: 0, client: this.#client });
+        this.initializeMetrics();
+    }
+
+    // Logs
+
     /** Logs a message with `util.format` placeholders. */
-    log(level: LogLevel, context: LockContext, message: string, ...args: unknown[]): void {
-        callEach(this.#loggers, (logger) => logger[level](asContext(context), message, ...args));
+    log(level: 'debug' | 'info' | 'warn', context: LockContext, message: string, ...args: unknown[]): void {
+        this.#log(level, context, undefined, message, args);
     }
 
     /** Logs a warning about the application or its deployment, the first time only. Without a logger, it becomes a process warning. */
     warnOnce(context: LockContext, message: string, ...args: unknown[]): void {
         if (this.#issuedWarnings.has(message)) return;
         this.#issuedWarnings.add(message);
-        if (this.#loggers.length === 0) emitProcessWarning(message, ...args);
+        this.#warnIfNoLogger(message, ...args);
         this.log('warn', context, message, ...args);
     }
 
     /** Logs an error that no caller will receive. Without a logger, it becomes a process warning. */
     reportError(context: LockContext, error: Error, message: string, ...args: unknown[]): void {
-        if (this.#loggers.length === 0) emitProcessWarning(`${message}: %s`, ...args, error.message);
-        callEach(this.#loggers, (logger) => logger.error(asContext(context), error, message, ...args));
+        this.#warnIfNoLogger(`${message}: %s`, ...args, error.message);
+        this.#log('error', context, error, message, args);
     }
 
-    count(counter: Counter): void {
-        callEach(this.#counters, (counters) => counters.incrementOne(`${COMPONENT}.${counter}`));
+    #log(
+        level: LogEvent['level'],
+        context: LockContext,
+        error: Error | undefined,
+        text: string,
+        args: unknown[],
+    ): void {
+        if (this.#logListeners.length === 0) return;
+        emit(this.#logListeners, { type: 'log', level, message: format(text, ...args), context, error });
     }
 
-    adjustGauge(gauge: Gauge, delta: 1 | -1): void {
-        this.#gauges[gauge] += delta;
-        if (this.#counters.length > 0) publishGauge(this.#counters, gauge, delta);
+    #warnIfNoLogger(message: string, ...args: unknown[]): void {
+        if (this.#logger !== undefined || this.#toolkit?.logs) return;
+        process.emitWarning(format(message, ...args), 'RedisLockWarning');
+    }
+
+    // Metrics
+
+    count(name: CounterName): void {
+        if (this.#listeners.length > 0) emit(this.#listeners, { type: 'counter', name, increment: 1 });
+    }
+
+    adjustGauge(name: GaugeName, delta: 1 | -1): void {
+        this.#setGauge(name, (this.#gauges.get(name) ?? 0) + delta);
     }
 
     /** Publishes every counter and gauge, so that alerts on their rate also see the first event. */
     initializeMetrics(): void {
-        for (const counter of COUNTERS) {
-            callEach(this.#counters, (counters) => counters.increment(`${COMPONENT}.${counter}`, 0));
-        }
-        for (const gauge of GAUGES) publishGauge(this.#counters, gauge, 0);
+        this.#areMetricsInitialized = true;
+        if (this.#listeners.length === 0) return;
+        for (const name of COUNTERS) emit(this.#listeners, { type: 'counter', name, increment: 0 });
+        for (const name of GAUGES) emit(this.#listeners, this.#gaugeEvent(name));
     }
 
-    /** Counts, times and traces one acquiring call. Returns undefined if nothing would record it. */
-    beginAcquire(context: LockContext): EndMeasurement | undefined {
-        if (this.#counters.length === 0 && this.#tracers.length === 0) return undefined;
-        this.count('acquire.exec_count');
-        const endTiming = this.beginTiming('acquire.exec_time');
-        const endTrace = this.beginTrace(context, 'acquire');
-        return (thrown) => {
-            // Shedding load is not a failure, and a tracer that logs failures would write a line for each refusal.
-            const error = isQueueFullError(thrown) ? undefined : thrown;
-            // A cancellation is the caller's decision, so it does not count as an error.
-            if (errorCode(error) === 'LOCK_ABORTED') this.count('acquire.aborted');
-            else if (error !== undefined) this.count('acquire.exec_errors');
-            if (errorCode(error) === 'LOCK_TIMEOUT') this.count('acquire.timeout');
-            endTiming?.();
-            endTrace?.(error);
-        };
+    #setGauge(name: GaugeName, value: number): void {
+        if (value === (this.#gauges.get(name) ?? 0)) return;
+        this.#gauges.set(name, value);
+        if (this.#listeners.length > 0) emit(this.#listeners, this.#gaugeEvent(name));
     }
 
-    beginTiming(name: 'acquire.exec_time' | 'lease.hold_time'): EndMeasurement | undefined {
-        if (this.#counters.length === 0) return undefined;
-        const timings = callEach(this.#counters, (counters) => counters.beginTiming(`${COMPONENT}.${name}`));
-        return () => void callEach(timings, (timing) => timing.endTiming());
+    #gaugeEvent(name: GaugeName): GaugeEvent {
+        const event = { type: 'gauge', name, value: this.#gauges.get(name) ?? 0, client: this.#client } as const;
+        return name === 'election.active' ? { ...event, keys: [...new Set(this.#electionKeys.values())] } : event;
     }
 
-    beginTrace(context: LockContext, operation: 'acquire' | 'critical_section'): EndMeasurement | undefined {
-        if (this.#tracers.length === 0) return undefined;
-        const traces = callEach(this.#tracers, (tracer) => tracer.beginTrace(asContext(context), COMPONENT, operation));
-        return (error) =>
-            void callEach(traces, (trace) => (error === undefined ? trace.endTrace() : trace.endFailure(error)));
+    // Operations
+
+    /**
+     * Returns undefined if nothing would record the operation.
+     *
+     * @param keys need not have been validated
+     */
+    begin(name: LockOperation['name'], context: LockContext, keys: LockKeys): Measurement | undefined {
+        if (this.#listeners.length === 0) return undefined;
+        if (name === 'acquire') this.count('acquire.exec_count');
+        // A copy, because a listener could change it.
+        const keyList = [keys].flat().filter((key) => typeof key === 'string');
+        return new Measurement(this.#listeners, { name, keys: keyList, context });
     }
 
-    connectionLost(address: string, cause: Error): void {
-        this.count('connection.lost');
-        // The message of a lock error would repeat the address.
-        const reason = typeof cause.cause === 'string' ? cause.cause : cause.message;
-        this.log('warn', null, 'Lost the connection to Redis at %s: %s', address, reason);
+    acquireFailed(measurement: Measurement | undefined, error: unknown): void {
+        const outcome = measurement?.endWithError(error);
+        // A cancellation is the caller's decision, and shedding load is the application's. Neither counts as an error.
+        if (outcome === 'aborted') this.count('acquire.aborted');
+        if (outcome === 'failed' || outcome === 'timeout') this.count('acquire.exec_errors');
+        if (outcome === 'timeout') this.count('acquire.timeout');
     }
 
-    connectionRestored(address: string, downtimeMs: number): void {
-        this.log('info', null, 'Restored the connection to Redis at %s after %d ms', address, Math.round(downtimeMs));
-    }
+    // Locks
 
     lockAcquired(context: LockContext, keys: readonly string[]): void {
-        if (this.#loggers.length > 0) this.log('debug', context, 'Acquired lock %s', formatKeys(keys));
+        if (this.#logListeners.length > 0) this.log('debug', context, 'Acquired lock %s', formatKeys(keys));
     }
 
     lockReleased(context: LockContext, lock: { readonly keys: readonly string[] }): void {
-        if (this.#loggers.length > 0) this.log('debug', context, 'Released lock %s', formatKeys(lock.keys));
+        if (this.#logListeners.length > 0) this.log('debug', context, 'Released lock %s', formatKeys(lock.keys));
     }
 
     /** @param cause completes the sentence `Lock "key" …` */
@@ -171,36 +234,87 @@ export class Telemetry {
         this.count('lease.lost');
         this.log('warn', context, 'Lock %s %s', formatKeys(keys), cause);
     }
-}
 
-function emitProcessWarning(message: string, ...args: unknown[]): void {
-    process.emitWarning(format(message, ...args), 'RedisLockWarning');
-}
-
-function publishGauge(recipients: readonly Counters[], gauge: Gauge, delta: number): void {
-    callEach(recipients, (counters) => {
-        const values = gaugeValues.get(counters) ?? {};
-        const value = (values[gauge] ?? 0) + delta;
-        values[gauge] = value;
-        gaugeValues.set(counters, values);
-        return counters.last(`${COMPONENT}.${gauge}`, value);
-    });
-}
-
-/** Calls each component, ignoring those that throw or reject, and returns the results of the others. */
-function callEach<Component, Result>(
-    components: readonly Component[],
-    call: (component: Component) => Result,
-): Result[] {
-    const results: Result[] = [];
-    for (const component of components) {
-        try {
-            const result = call(component);
-            if (result instanceof Promise) result.catch(() => undefined);
-            results.push(result);
-        } catch {
-            // There is nowhere left to report a failure of the telemetry itself.
+    /**
+     * The automatic renewal of a lock has started or ended.
+     *
+     * @param hold undefined if its age is not to be reported
+     */
+    renewalChanged(isRenewing: boolean, hold: Measurement | undefined): void {
+        if (hold !== undefined) {
+            if (isRenewing) this.#renewedHolds.add(hold);
+            else this.#renewedHolds.delete(hold);
+            if (this.#renewedHolds.size > 0) this.#scheduleAgeUpdate();
+            else this.#setGauge('lease.oldest_age', 0);
         }
+        this.adjustGauge('lease.held', isRenewing ? 1 : -1);
     }
-    return results;
+
+    /** The timer is never stopped, because restarting it for every short hold would cost more. */
+    #scheduleAgeUpdate(): void {
+        if (this.#isAgeUpdateScheduled) return;
+        this.#isAgeUpdateScheduled = true;
+        startTimer(AGE_INTERVAL_MS, () => {
+            this.#isAgeUpdateScheduled = false;
+            const now = monotonicNow();
+            let age = 0;
+            for (const { startedAt } of this.#renewedHolds) age = Math.max(age, now - startedAt);
+            this.#setGauge('lease.oldest_age', Math.round(age));
+            if (this.#renewedHolds.size > 0) this.#scheduleAgeUpdate();
+        });
+    }
+
+    // Elections
+
+    candidacyBegan(election: object, [key = '']: readonly string[]): void {
+        this.#electionKeys.set(election, key);
+        this.#publishElections();
+    }
+
+    /** Idempotent. */
+    candidacyEnded(election: object): void {
+        this.#electionKeys.delete(election);
+        this.#publishElections();
+    }
+
+    #publishElections(): void {
+        this.#setGauge('election.active', new Set(this.#electionKeys.values()).size);
+    }
+
+    // The connection
+
+    /**
+     * Publishes whether the client is connected, now and at each start or end of an outage.
+     *
+     * @param session the client's latest, even if it has failed to open. Undefined once the client is closed.
+     */
+    observeConnection(session: { readonly isConnected: boolean } | undefined): void {
+        this.#session = session;
+        this.#setGauge('client.connected', Number(session?.isConnected === true));
+        this.#setGauge('client.disconnected', Number(session?.isConnected === false));
+    }
+
+    /** A closed client is not expected to be connected, or to have a leader. */
+    clientClosed(): void {
+        this.observeConnection(undefined);
+        this.#electionKeys.clear();
+        this.#publishElections();
+    }
+
+    connectionLost(address: string, cause: Error): void {
+        this.observeConnection(this.#session);
+        this.count('connection.lost');
+        // The message of a lock error would repeat the address.
+        const reason = typeof cause.cause === 'string' ? cause.cause : cause.message;
+        this.log('warn', null, 'Lost the connection to Redis at %s: %s', address, reason);
+    }
+
+    connectionRestored(address: string, downtimeMs: number): void {
+        this.observeConnection(this.#session);
+        this.log('info', null, 'Restored the connection to Redis at %s after %d ms', address, Math.round(downtimeMs));
+    }
+}
+
+function emit(listeners: readonly LockListener[], event: LockEvent): void {
+    callEach(listeners, (listener) => listener.onEvent(event));
 }

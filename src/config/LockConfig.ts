@@ -1,6 +1,6 @@
 import { isUint8Array } from 'node:util/types';
 import { ConfigParams } from 'pip-services4-components-node';
-import { badArgument } from '../errors';
+import { badArgument, badOption } from '../errors';
 import type { DEFAULTS } from './settings';
 
 /** Admits `undefined` explicitly, so that an environment variable fits under `exactOptionalPropertyTypes`. */
@@ -56,11 +56,14 @@ export interface LockConfig {
 /**
  * @internal
  * @throws BadRequestException `BAD_ARGUMENT`. The value is not repeated, because it may be a URI with a password.
+ * @throws ConfigException `BAD_OPTION` for a `logger` or `telemetry`, which other libraries accept here
  */
 export function toConfigParams(config: ConfigParams | LockConfig): ConfigParams {
     if (typeof config !== 'object' || config === null || Array.isArray(config)) {
         throw badArgument('config', 'must be ConfigParams, or an object such as { connection: { uri } }.');
     }
+    if ('logger' in config) throw badOption('logger', 'is not a parameter. Call setLogger(logger) instead.');
+    if ('telemetry' in config) throw badOption('telemetry', 'is not a parameter. Call addListener(listener) instead.');
     // An application can have its own copy of the class.
     return 'getKeys' in config ? config : ConfigParams.fromTuples(...toTuples(config, ''));
 }

@@ -44,6 +44,7 @@ export interface AcquireRequest {
     readonly kind: LeaseKind;
     /** Whether the call takes over an existing lock with `resume`. */
     readonly isResumption: boolean;
+    readonly isElection: boolean;
     readonly context: LockContext;
     readonly keys: readonly string[];
     readonly ttl: number;
@@ -107,6 +108,7 @@ export function validatedRequest(call: RawAcquireCall, keys: readonly string[], 
     return {
         kind,
         isResumption,
+        isElection: method === 'campaign',
         context,
         keys,
         ttl: Math.min(ttl, maxHoldTime),

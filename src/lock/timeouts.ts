@@ -12,8 +12,9 @@ export function logTimeout(telemetry: Telemetry, { context }: AcquireRequest, { 
     const holder = parseHolderId(holderId ?? '');
     if (holder === undefined) return;
     const age = Math.max(0, wallClockNow() - holder.requestedAt);
-    const message = 'Timed out waiting for lock %s, held by %s (pid %d), which requested it %d ms ago';
-    telemetry.log('info', context, message, formatKeys([key]), holder.host, holder.pid, age);
+    const message = 'Timed out waiting for lock %s, held by %s (pid %d), which requested it %d ms ago%s';
+    const trace = holder.traceId === undefined ? '' : ` with trace id ${JSON.stringify(holder.traceId)}`;
+    telemetry.log('info', context, message, formatKeys([key]), holder.host, holder.pid, age, trace);
 }
 
 /** Tells how the holder that caused a timeout is related to the caller, whose RedisLock has used `clientIds`. */

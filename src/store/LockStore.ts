@@ -39,6 +39,9 @@ export interface LockStore {
     /** Whether a store with a single connection has opened, and knows of no outage since its last recovery. */
     readonly isReachable?: boolean;
 
+    /** How many of its servers can be unreachable while every key can still be locked. Defaults to 0. */
+    readonly toleratedOutages?: number;
+
     /** Whether closing now would abandon a release. */
     readonly hasPendingReleases: boolean;
 

@@ -21,7 +21,7 @@ suite('Telemetry', () => {
         lock = await openObservedLock(recorder, redis.settings);
     });
 
-    test('publishes every counter and gauge as 0 at open', () => {
+    test('publishes every counter and gauge at open', () => {
         assert.deepEqual(Object.fromEntries(recorder.values), {
             'redis_lock.acquire.exec_count': 0,
             'redis_lock.acquire.exec_errors': 0,
@@ -33,6 +33,12 @@ suite('Telemetry', () => {
             'redis_lock.lease.held': 0,
             'redis_lock.renew.exec_errors': 0,
             'redis_lock.connection.lost': 0,
+            'redis_lock.lease.oldest_age': 0,
+            'redis_lock.client.connected': 1,
+            'redis_lock.client.disconnected': 0,
+            'redis_lock.election.active': 0,
+            'redis_lock.election.leading': 0,
+            'redis_lock.election.overdue': 0,
         });
     });
 
@@ -44,12 +50,12 @@ suite('Telemetry', () => {
             assert.deepEqual(recorder.traces, ['redis_lock.acquire']);
         });
 
-        test('counts, times and traces a timeout', async () => {
+        test('counts and times a timeout, and does not trace it as a failure', async () => {
             await redis.client.set('key', 'another client');
             await assertRejects(lock.acquire('trace', 'key', { timeout: 0 }), 'LOCK_TIMEOUT');
             assert.deepEqual([recorder.metric('acquire.timeout'), recorder.metric('acquire.exec_errors')], [1, 1]);
             assert.deepEqual(recorder.timings, ['redis_lock.acquire.exec_time']);
-            assert.deepEqual(recorder.traces, ['redis_lock.acquire: LOCK_TIMEOUT']);
+            assert.deepEqual(recorder.traces, ['redis_lock.acquire']);
         });
 
         test('counts a try that finds the lock taken as neither an error nor a timeout', async () => {

@@ -1,0 +1,39 @@
+import { traceIdOf } from '../context';
+import { badArgument } from '../errors';
+import type { LockListener, LogEvent } from './LockEvent';
+
+/** A logger such as `console`, or one of pino or winston. Each method receives one string. */
+export interface PlainLogger {
+    /** Receives a line for each grant and release. That of `console` is not called, because no level can mute it. */
+    debug?(message: string): unknown;
+    info(message: string): unknown;
+    warn(message: string): unknown;
+    error(message: string): unknown;
+}
+
+/**
+ * @internal
+ * @throws BadRequestException `BAD_ARGUMENT`
+ */
+export function loggerListener(logger: PlainLogger): LockListener {
+    if ((['info', 'warn', 'error'] as const).some((level) => typeof logger?.[level] !== 'function')) {
+        throw badArgument('logger', 'must have the methods info, warn and error, as console has.');
+    }
+    // Its methods would take the message for a context.
+    if ('getLevel' in logger && 'fatal' in logger) {
+        throw badArgument('logger', 'belongs to the toolkit. Pass it to setReferences instead.');
+    }
+    return {
+        onEvent(event) {
+            if (event.type !== 'log' || (event.level === 'debug' && logger === console)) return undefined;
+            return logger[event.level]?.(toLine(event));
+        },
+    };
+}
+
+/** Loggers disagree about further arguments: pino takes fields before the message, and winston after it. */
+function toLine({ message, context, error }: LogEvent): string {
+    const traceId = traceIdOf(context);
+    const line = traceId === undefined ? message : `[${traceId}] ${message}`;
+    return error === undefined ? line : `${line}: ${error.stack ?? error.message}`;
+}
