@@ -49,7 +49,7 @@ import { closeServerOnSignal } from './closeServerOnSignal.js';
 
 void lockProvider.useFactory().then((lock) => {
     const server = createServer((_, response) => void response.write('data: 1\\n\\n'));
-    closeServerOnSignal(server, lock, 100);
+    closeServerOnSignal(server, () => lock.close(null), 100);
     server.listen(0, '127.0.0.1', () => {
         const { port } = server.address() as AddressInfo;
         get({ host: '127.0.0.1', port }, () => process.kill(process.pid, 'SIGTERM')).on('error', () => undefined);
@@ -58,40 +58,55 @@ void lockProvider.useFactory().then((lock) => {
 });
 `;
 
+const RUN_HTTP_SERVER_UNDER_LOAD = `
+import { createServer } from 'node:http';
+import { lockProvider } from './AppLock.js';
+import { closeServerOnSignal } from './closeServerOnSignal.js';
+import { signalUnderLoad } from './keepAliveLoad.js';
+
+void lockProvider.useFactory().then((lock) => {
+    const server = createServer();
+    closeServerOnSignal(server, () => lock.close(null));
+    return signalUnderLoad(server, lock);
+});
+`;
+
 /** Stands in for pip-services4-http-node. As there, `close` does not wait for requests in flight. */
 const HTTP_PACKAGE = {
     'package.json': '{ "main": "index.js" }',
     'index.js': `exports.HttpEndpoint = class {
-        #server = require('node:http').createServer();
-        getServer() { return this.#server; }
+        #server = null;
+        getServer() { return this.#server && { server: this.#server }; }
         isOpen() { return this.#server !== null; }
+        async open() { this.#server ??= require('node:http').createServer(); }
         async close() { this.#server?.close(); this.#server = null; }
     };`,
     'index.d.ts': `export declare class HttpEndpoint {
-        getServer(): import('node:http').Server;
+        getServer(): { server: import('node:http').Server };
         isOpen(): boolean;
+        open(context: unknown): Promise<void>;
         close(context: unknown): Promise<void>;
     }`,
 };
 
-/** Closes the toolkit's endpoint while a request is in flight, and again afterwards. */
-const RUN_HTTP_ENDPOINT = `
-import { get } from 'node:http';
-import type { AddressInfo } from 'node:net';
+/** Closes the toolkit's endpoint, twice, and then the lock client, as a container would. */
+const RUN_HTTP_ENDPOINT_UNDER_LOAD = `
 import { Descriptor } from 'pip-services4-components-node';
+import type { ProcessContainer } from 'pip-services4-container-node';
 import type { HttpEndpoint } from 'pip-services4-http-node';
+import { lockProvider } from './AppLock.js';
+import { closeOnSignal } from './closeOnSignal.js';
 import { drainingHttpFactory } from './drainingHttpFactory.js';
+import { signalUnderLoad } from './keepAliveLoad.js';
 
 const endpoint: HttpEndpoint = drainingHttpFactory.create(Descriptor.fromString('pip-services:endpoint:http:default:1.0'));
-const server = endpoint.getServer().on('request', (_, response) => {
-    void endpoint.close(null).then(() => endpoint.close(null)).then(() => console.log('closed'));
-    setImmediate(() => {
-        console.log('responded');
-        response.end();
-    });
-});
-server.listen(0, '127.0.0.1', () => {
-    get({ host: '127.0.0.1', port: (server.address() as AddressInfo).port, agent: false }, (response) => response.resume());
+void lockProvider.useFactory().then(async (lock) => {
+    await endpoint.open(null);
+    async function close(_context: unknown): Promise<void> {
+        for (const component of [endpoint, endpoint, lock]) await component.close(null);
+    }
+    closeOnSignal({ close } as ProcessContainer);
+    await signalUnderLoad(endpoint.getServer().server, lock);
 });
 `;
 
@@ -147,7 +162,9 @@ suite('Packed package', () => {
         project.write('fixtures.ts', read('test/docs/fixtures.ts'));
         project.write('runSnippets.ts', RUN_SNIPPETS);
         project.write('runHttpServer.ts', RUN_HTTP_SERVER);
-        project.write('runHttpEndpoint.ts', RUN_HTTP_ENDPOINT);
+        project.write('keepAliveLoad.ts', read('test/docs/keepAliveLoad.ts'));
+        project.write('loadHttpServer.ts', RUN_HTTP_SERVER_UNDER_LOAD);
+        project.write('loadHttpEndpoint.ts', RUN_HTTP_ENDPOINT_UNDER_LOAD);
         for (const [name, text] of Object.entries(HTTP_PACKAGE))
             project.write(`node_modules/pip-services4-http-node/${name}`, text);
     });
@@ -220,9 +237,13 @@ suite('Packed package', () => {
                 assert.include(output, 'Charging order 42\n');
             });
 
-            test('the HttpEndpoint recipe closes only after the request in flight', () => {
-                assert.strictEqual(project.node('out/runHttpEndpoint.js'), 'responded\nclosed\n');
-            });
+            for (const recipe of ['HttpEndpoint', 'HttpServer']) {
+                test(`the ${recipe} recipe answers every request under keep-alive load, and leaves no lock`, async () => {
+                    const output = project.node(`out/load${recipe}.js`);
+                    assert.strictEqual(output, 'between requests: close\nbusy: close\nisOpen: false\n');
+                    assert.deepEqual(await server.client.keys('*'), []);
+                });
+            }
 
             test('the HTTP shutdown recipe closes the lock client even if a response never ends', () => {
                 assert.strictEqual(project.node('out/runHttpServer.js'), 'isOpen: false\n');

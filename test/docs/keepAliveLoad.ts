@@ -1,0 +1,56 @@
+/** Sends SIGTERM to its own process under keep-alive load. package.test.ts copies this file next to the recipes. */
+import { once } from 'node:events';
+import { Agent, get } from 'node:http';
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { mock } from 'node:test';
+import type { RedisLock } from 'pip-services4-redis-lock-node';
+
+const BUSY_CLIENTS = 5;
+
+/** Sends requests over one keep-alive connection, which it never closes itself. */
+class Client {
+    readonly #agent = new Agent({ keepAlive: true });
+    readonly #port: number;
+
+    constructor(port: number) {
+        this.#port = port;
+    }
+
+    /** Resolves to the response's `connection` header, and rejects if the connection is reset. */
+    async request(path: string): Promise<string | undefined> {
+        const request = get({ host: '127.0.0.1', port: this.#port, agent: this.#agent, path });
+        const [response] = (await once(request, 'response')) as [IncomingMessage];
+        await once(response.resume(), 'end');
+        return response.headers.connection;
+    }
+}
+
+/** Serves requests under a lock. Prints what each kind of client is told after the signal, and the state at exit. */
+export async function signalUnderLoad(server: Server, lock: RedisLock): Promise<void> {
+    process.on('exit', () => console.log('isOpen:', lock.isOpen()));
+    mock.timers.enable({ apis: ['setInterval'] });
+    server.keepAliveTimeout = 0;
+    server.closeAllConnections = () => console.log('The drain timed out.');
+
+    // Resolves after the recipe's handler has run.
+    const signalled = once(process, 'SIGTERM');
+    let inFlight = 0;
+    const respond = async ({ url = '' }: IncomingMessage, response: ServerResponse): Promise<void> => {
+        if (url === '/busy' && ++inFlight === BUSY_CLIENTS) process.kill(process.pid, 'SIGTERM');
+        await lock.withLock(null, 'order:42', () => (url === '/busy' ? signalled : undefined));
+        response.end();
+    };
+    server.on('request', (request, response) => void respond(request, response));
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+
+    const { port } = server.address() as AddressInfo;
+    const [idle, betweenRequests] = [new Client(port), new Client(port)];
+    await Promise.all([idle.request('/'), betweenRequests.request('/')]);
+    const busy = Array.from({ length: BUSY_CLIENTS }, () => new Client(port).request('/busy'));
+    await signalled;
+    console.log('between requests:', await betweenRequests.request('/'));
+    console.log('busy:', ...new Set(await Promise.all(busy)));
+    // Only the idle connection is left.
+    mock.timers.tick(1000);
+}
