@@ -35,7 +35,6 @@ export const mailer = { sendReminder: workOn };
 export const orders = { load: workOn, ship: workOn, cancel: workOn };
 export const reports = { export: work };
 export const scheduler = { runDueJobs: (signal: AbortSignal) => work({ signal }) };
-export const worker = { close: work };
 
 export const payments = {
     charge: (order: { id: number }) => workOn(order.id),

@@ -11,6 +11,7 @@ import { waitFor } from '../support/waitFor';
 import { recipeWith, runRecipe } from './runRecipe';
 
 const CLOSED_PORT = 1;
+const COOLDOWN_MS = 30_000;
 
 suite('Job recipes', () => {
     let redis: RedisServer;
@@ -34,10 +35,17 @@ suite('Job recipes', () => {
         [runs, retries] = [0, 0];
     });
 
-    /** An outage ends when the recipe first sleeps, and the recipe's clock stands still, unless `scope` overrides that. */
-    function run(recipe: string, scope: object = {}): Promise<unknown> {
+    /**
+     * An outage ends when the recipe first sleeps, and the recipe's clock stands still, unless `scope` overrides that.
+     * The scheduled job's cooldown lasts as long as `cooldown` does.
+     */
+    function run(recipe: string, scope: object = {}, cooldown?: () => Promise<unknown>): Promise<unknown> {
         const job = (): number => runs++;
-        const sleep = (): void => {
+        const sleep = async (duration: number): Promise<void> => {
+            if (duration === COOLDOWN_MS) {
+                await cooldown?.();
+                return;
+            }
             retries++;
             proxy.redirect(redis.port);
             proxy.rejectScripts(undefined);
@@ -55,9 +63,19 @@ suite('Job recipes', () => {
     suite('a scheduled job', () => {
         test('runs once despite an outage at the tick and a late host', async () => {
             startOutage();
-            await run('nightly-report');
-            await run('nightly-report', { lock: await openLock(redis.settings) });
+            let lateHost: Promise<unknown> | undefined;
+            await run('nightly-report', {}, () => {
+                lateHost = openLock(redis.settings).then((other) => run('nightly-report', { lock: other }));
+                return lateHost;
+            });
+            await (lateHost ?? assert.fail('The recipe has no cooldown.'));
             assert.isAbove(retries, 0);
+            assert.strictEqual(runs, 1);
+        });
+
+        test('runs with a short grace period', async () => {
+            const settings = { ...redis.settings, 'options.ttl': 2000, 'options.grace_period': 2000 };
+            await run('nightly-report', { lock: await openLock(settings) });
             assert.strictEqual(runs, 1);
         });
 
