@@ -73,13 +73,19 @@ export class ProcessTree {
         return true;
     }
 
-    /** Sends SIGTERM, then SIGKILL if necessary, and resolves when every member has exited, also one that denies both. */
-    async terminate(): Promise<void> {
+    /**
+     * Sends SIGTERM, then SIGKILL if necessary, and resolves when every member has exited, also one that denies both.
+     *
+     * @param timeLeft returns the milliseconds within which the members must be gone, or Infinity
+     */
+    async terminate(timeLeft: () => number): Promise<void> {
         const killAt = performance.now() + KILL_TIMEOUT_MS;
+        // One interval until the next poll, and one for the signal to take effect.
+        const mustKill = (): boolean => performance.now() >= killAt || timeLeft() <= 2 * POLL_INTERVAL_MS;
         this.signal('SIGTERM');
         // A stopped process handles SIGTERM only once it continues.
         this.signal('SIGCONT');
-        while (this.signal(performance.now() < killAt ? 0 : 'SIGKILL')) await sleep(POLL_INTERVAL_MS);
+        while (this.signal(mustKill() ? 'SIGKILL' : 0)) await sleep(POLL_INTERVAL_MS);
     }
 
     /** Only Linux lists processes in /proc. Elsewhere the best target is the process group, written as a negative pid. */

@@ -10,7 +10,7 @@ import { run } from './commands/run';
 import type { RunOptions } from './commands/run';
 import { UsageError } from './exitCodes';
 import { printMessage, writeStderr } from './output';
-import { resolveTarget, withLockClient, withStore } from './target';
+import { createConnectionFactory, resolveTarget, withLockClient, withStore } from './target';
 import type { TargetOptions } from './target';
 
 type ReportOptions = TargetOptions & { readonly json?: boolean };
@@ -58,12 +58,19 @@ function declareRun(program: Command): Command {
         .addOption(new Option('--try', 'exit silently with 75 if the lock is held').conflicts('timeout'))
         .option('--timeout <ms>', 'how long to wait (default: indefinitely)', parseInteger)
         .option('--ttl <ms>', 'how long the lock outlives a crash (default: options.ttl, or 30000)', parseInteger)
+        .option(
+            '--renew-deadline <ms>',
+            'terminate the command if not renewed for this long (default: 2/3 of the TTL)',
+            parseInteger,
+        )
         .option('--min-hold-time <ms>', 'hold the lock at least this long, even if the command ends', parseInteger)
         .option('--max-hold-time <ms>', 'give up the lock and terminate the command after this long', parseInteger)
         .option('--permits <n>', 'allow up to n commands at a time', parseInteger)
         .addHelpText('after', RUN_HELP)
         .action(async (key: string, command: string[], options: TargetOptions & RunOptions) => {
-            process.exitCode = await withLockClient(resolveTarget(options), (lock) => run(lock, key, command, options));
+            const target = resolveTarget(options);
+            const { ttl } = createConnectionFactory(target).settings;
+            process.exitCode = await withLockClient(target, (lock) => run(lock, key, command, options, ttl));
         });
 }
 

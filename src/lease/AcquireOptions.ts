@@ -41,6 +41,19 @@ export interface AcquireOptions {
     readonly autoRenew?: boolean | undefined;
 
     /**
+     * Ends the lease if it has not been renewed for this long. The key keeps its full TTL, so the work has `ttl` −
+     * `renewDeadline` to stop before another holder can start. The price is that the lease survives only shorter
+     * outages. More than a third of `ttl`, which is the renewal interval, and less than `ttl`.
+     *
+     * The same margin applies to a renewal with another TTL and to reentrant calls, which cannot widen it. It does not
+     * apply to the end of `maxHoldTime`.
+     *
+     * @defaultValue two thirds of `ttl` for `campaign`. Other leases last until just before their key expires.
+     * @see https://pkg.go.dev/k8s.io/client-go/tools/leaderelection#LeaderElectionConfig
+     */
+    readonly renewDeadline?: number | undefined;
+
+    /**
      * Keeps the key locked for at least this long, even if the lease is released earlier or its process crashes. Use it
      * so that a short scheduled job does not run again on a host whose clock is behind.
      *
@@ -82,4 +95,7 @@ export interface AcquireOptions {
 export type CampaignOptions = Omit<AcquireOptions, 'timeout' | 'maxWaiters'>;
 
 /** Options of `resume`. */
-export type ResumeOptions = Pick<AcquireOptions, 'ttl' | 'signal' | 'autoRenew' | 'minHoldTime' | 'maxHoldTime'>;
+export type ResumeOptions = Pick<
+    AcquireOptions,
+    'ttl' | 'signal' | 'autoRenew' | 'renewDeadline' | 'minHoldTime' | 'maxHoldTime'
+>;

@@ -6,6 +6,7 @@ import { badArgument, formatValue } from '../errors';
 import { hasUnpairedSurrogate, normalizeKeys, UNPAIRED_SURROGATE, validateKey } from '../keys';
 import type { LockKeys } from '../keys';
 import type { AcquireOptions } from './AcquireOptions';
+import { RENEWALS_PER_TTL } from './LeaseMonitor';
 
 /**
  * Who ends a lease, which determines what closing the component does with it:
@@ -55,6 +56,8 @@ export interface AcquireRequest {
     readonly hasExplicitMaxWaiters: boolean;
     readonly signal: AbortSignal | undefined;
     readonly autoRenew: boolean;
+    /** Infinity if there is none. It can exceed a `ttl` that `maxHoldTime` has capped. */
+    readonly renewDeadline: number;
     readonly minHoldTime: number;
     /** Infinity if there is no limit. `ttl` does not exceed it. */
     readonly maxHoldTime: number;
@@ -69,7 +72,7 @@ const MAX_OWNER_LENGTH = 100;
 /** The default timeout exceeds the TTL by this much, so that a waiter outlasts a crashed holder. */
 const DEFAULT_TIMEOUT_MARGIN_MS = 10_000;
 
-const RESUME_OPTION_NAMES = ['ttl', 'signal', 'autoRenew', 'minHoldTime', 'maxHoldTime'];
+const RESUME_OPTION_NAMES = ['ttl', 'signal', 'autoRenew', 'renewDeadline', 'minHoldTime', 'maxHoldTime'];
 const OPTION_NAMES = [...RESUME_OPTION_NAMES, 'timeout', 'maxWaiters', 'owner', 'mode', 'permits'];
 
 /**
@@ -118,6 +121,7 @@ export function validatedRequest(call: RawAcquireCall, keys: readonly string[], 
         hasExplicitMaxWaiters: options.maxWaiters !== undefined,
         signal,
         autoRenew,
+        renewDeadline: resolveRenewDeadline(call, ttl),
         minHoldTime: Math.ceil(minHoldTime),
         maxHoldTime,
         hasExplicitMaxHoldTime: options.maxHoldTime !== undefined,
@@ -132,6 +136,11 @@ export function validateTtl(ttl: number, gracePeriod: number): void {
         throw invalid('ttl', `an integer of at least ${MIN_TTL_MS} milliseconds, such as 30000 for 30 s`, ttl);
     }
     validateWithinGracePeriod('ttl', ttl, gracePeriod);
+}
+
+/** The `renewDeadline` of `campaign` and `redis-lock run`, which leaves their work a third of the TTL to stop. */
+export function defaultRenewDeadline(ttl: number): number {
+    return Math.ceil((2 * ttl) / 3);
 }
 
 /** The value is not repeated in the error, because it unlocks a key. */
@@ -189,6 +198,15 @@ function resolveMaxHoldTime({ method, options }: RawAcquireCall, minHoldTime: nu
         'maxHoldTime',
         `must be at least minHoldTime (${minHoldTime} ms), but is ${maxHoldTime}${origin}.`,
     );
+}
+
+/** @param ttl before `maxHoldTime` caps it, so that configuring a limit invalidates no call */
+function resolveRenewDeadline({ method, options: { renewDeadline } }: RawAcquireCall, ttl: number): number {
+    if (renewDeadline === undefined) return method === 'campaign' ? defaultRenewDeadline(ttl) : Infinity;
+    const interval = ttl / RENEWALS_PER_TTL;
+    if (isDuration(renewDeadline) && renewDeadline > interval && renewDeadline < ttl) return renewDeadline;
+    const range = `more than the renewal interval (${Math.floor(interval)} ms) and less than ttl (${ttl} ms)`;
+    throw invalid('renewDeadline', range, renewDeadline);
 }
 
 function resolveTimeout(timeout: number | undefined, method: AcquireMethod, ttl: number): number {

@@ -38,10 +38,12 @@ export class Deadline {
      *
      * Redis started counting at some time after the request was sent. Counting from `sentAt`, less an allowance for
      * clock drift, therefore ends the lease here before the key expires there.
+     *
+     * @param margin ends the lease this many milliseconds earlier still
      */
-    extend(sentAt: Instant, ttl: number): void {
+    extend(sentAt: Instant, ttl: number, margin = 0): void {
         const current = Math.min(this.#monotonic - sentAt.monotonic, this.#wallClock - sentAt.wallClock);
-        const validity = Math.max(current, ttl * (1 - CLOCK_DRIFT_FACTOR) - EXPIRY_MARGIN_MS);
+        const validity = Math.max(current, ttl * (1 - CLOCK_DRIFT_FACTOR) - EXPIRY_MARGIN_MS - margin);
         this.#monotonic = sentAt.monotonic + validity;
         this.#wallClock = sentAt.wallClock + validity;
     }

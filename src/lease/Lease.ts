@@ -75,7 +75,8 @@ export interface Lease extends IContext, AsyncDisposable {
     remaining(): number;
 
     /**
-     * Extends the lease to at least `ttl` from now. Never shortens it, and never extends it past `maxHoldTime`.
+     * Extends the lease to at least `ttl` from now, less the margin that `renewDeadline` sets. Never shortens it, and
+     * never extends it past `maxHoldTime`.
      *
      * @param ttl milliseconds, an integer of at least 100. Defaults to {@link Lease.ttl}.
      * @throws ConflictException `LOCK_LOST`

@@ -3,7 +3,9 @@ import { Deadline } from './Deadline';
 import type { Instant } from './Deadline';
 
 /** Renewing three times per TTL leaves two thirds of it for retries. */
-const RENEWALS_PER_TTL = 3;
+export const RENEWALS_PER_TTL = 3;
+/** A renewal begins at the latest halfway to the renew deadline, which with its default is a third of the TTL too. */
+const RENEWALS_PER_RENEW_DEADLINE = 2;
 const RETRIES_PER_TTL = 10;
 const MAX_RETRY_DELAY_MS = 1000;
 
@@ -16,24 +18,49 @@ interface HoldLimit {
     isReached: boolean;
 }
 
+/** The state of `renewDeadline`. */
+interface RenewLimit {
+    /** The TTL of the grant. */
+    readonly ttl: number;
+    /** That TTL less `renewDeadline`. */
+    readonly margin: number;
+    readonly deadline: Deadline;
+}
+
 /**
- * The deadline of one grant, with the limit that `maxHoldTime` sets on it, and the watchdog: a timer that fires when an
- * automatic renewal is due or the deadline has passed. Durations are in milliseconds.
+ * The deadline of one grant, with the limits that `maxHoldTime` and `renewDeadline` set on it, and the watchdog: a timer
+ * that fires when an automatic renewal is due or the deadline has passed. Durations are in milliseconds.
+ *
+ * The inherited deadline is the expiry: until then, the store has the keys. The renew deadline is a second one, and the
+ * lease ends at the earlier of the two, so it can only shorten a lease. It follows the TTL that a renewal asked for, not
+ * what `maxHoldTime` left of it, so a holder whose renewals succeed gets all of its `maxHoldTime`.
  */
 export class LeaseMonitor extends Deadline {
     readonly #onWatchdog: () => void;
+    readonly #renewLimit: RenewLimit | undefined;
     #isStopped = false;
     #holdLimit: HoldLimit | undefined;
     #renewalTtl = 0;
+    /** From the start of an automatic renewal until one succeeds. */
+    #isRenewalUnconfirmed = false;
     /** Why the most recent automatic renewal failed, if it did. */
     #renewalError: Error | undefined;
     /** Fires at the next renewal or the deadline. A lock that is neither renewed nor observed has none. */
     #watchdog: NodeJS.Timeout | undefined;
 
-    /** @param onWatchdog should act on {@link LeaseMonitor.causeOfExpiry}, and then call {@link LeaseMonitor.keepAlive} */
-    constructor(onWatchdog: () => void) {
+    /**
+     * @param renewDeadline has no effect unless it is less than `ttl`
+     * @param onWatchdog should act on {@link LeaseMonitor.causeOfExpiry}, and then call {@link LeaseMonitor.keepAlive}
+     */
+    constructor(ttl: number, renewDeadline: number, onWatchdog: () => void) {
         super();
         this.#onWatchdog = onWatchdog;
+        if (renewDeadline < ttl) this.#renewLimit = { ttl, margin: ttl - renewDeadline, deadline: new Deadline() };
+    }
+
+    /** By how much `renewDeadline` brings the deadline forward. */
+    get margin(): number {
+        return this.#renewLimit?.margin ?? 0;
     }
 
     /** The TTL of the automatic renewals, or 0 if there are none. */
@@ -43,7 +70,12 @@ export class LeaseMonitor extends Deadline {
 
     /** The time until the deadline, or 0 if it has passed or the monitor has been stopped. */
     override remaining(): number {
-        return this.#isStopped ? 0 : super.remaining();
+        return this.#isStopped ? 0 : Math.min(this.untilExpiry(), this.#untilRenewDeadline());
+    }
+
+    /** The time until just before the keys can expire in the store, even if the monitor has been stopped. */
+    untilExpiry(): number {
+        return super.remaining();
     }
 
     /** The time until the end of `maxHoldTime`, or Infinity. */
@@ -54,9 +86,14 @@ export class LeaseMonitor extends Deadline {
     /** Completes the sentence `Lock "key" …`. Undefined until the deadline has passed. */
     causeOfExpiry(): string | undefined {
         if (this.remaining() > 0) return undefined;
-        if (this.#holdLimit?.isReached) return `exceeded its maxHoldTime of ${this.#holdLimit.maxHoldTime} ms`;
+        if (this.#hasExceededHoldLimit()) return `exceeded its maxHoldTime of ${this.#holdLimit?.maxHoldTime} ms`;
         const renewalError = this.#renewalError?.message.replace(/\.$/, '');
         return renewalError === undefined ? 'expired' : `expired because it could not be renewed: ${renewalError}`;
+    }
+
+    /** Whether the deadline has passed because the automatic renewals failed or got no reply. */
+    hasFailedToRenew(): boolean {
+        return this.#isRenewalUnconfirmed && this.remaining() === 0 && !this.#hasExceededHoldLimit();
     }
 
     /**
@@ -66,8 +103,14 @@ export class LeaseMonitor extends Deadline {
      */
     limitHoldTime(maxHoldTime: number, ttl: number): void {
         if (maxHoldTime === Infinity) return;
-        const endsAt = monotonicNow() + this.remaining() - ttl + maxHoldTime;
+        const endsAt = monotonicNow() + this.untilExpiry() - ttl + maxHoldTime;
         this.#holdLimit = { maxHoldTime, endsAt, isReached: ttl === maxHoldTime };
+    }
+
+    /** Sets the deadline after the store has granted the first key. */
+    confirmGrant(sentAt: Instant, ttl: number): void {
+        this.extend(sentAt, ttl);
+        this.#renewLimit?.deadline.extend(sentAt, ttl, this.margin);
     }
 
     /** The TTL with which a renewal that begins now stays within `maxHoldTime`. */
@@ -86,6 +129,7 @@ export class LeaseMonitor extends Deadline {
         // A late reply must not revive the lease: a reclaimed key may have had another holder in between.
         if (this.remaining() === 0) return false;
         this.extend(sentAt, ttl);
+        this.#renewLimit?.deadline.extend(sentAt, requestedTtl, this.margin);
         if (this.#holdLimit !== undefined && ttl < requestedTtl) this.#holdLimit.isReached = true;
         return true;
     }
@@ -113,14 +157,19 @@ export class LeaseMonitor extends Deadline {
     async keepAlive(renew: (ttl: number) => Promise<boolean>): Promise<void> {
         // The expiry is reported on time even if the renewal never returns.
         this.#runWatchdogIn(this.remaining());
-        const ttl = this.#renewalTtl;
-        if (ttl === 0) return;
+        if (this.#renewalTtl === 0) return;
+        // The margin could use up the shorter TTL of a reentrant call.
+        const ttl = Math.max(this.#renewalTtl, this.#renewLimit?.ttl ?? 0);
+        this.#isRenewalUnconfirmed = true;
         try {
-            if (await renew(ttl)) this.#renewalError = undefined;
+            if (await renew(ttl)) {
+                this.#isRenewalUnconfirmed = false;
+                this.#renewalError = undefined;
+            }
             this.#scheduleWatchdog();
         } catch (error) {
             this.#renewalError = error as Error;
-            this.#runWatchdogIn(Math.min(ttl / RETRIES_PER_TTL, MAX_RETRY_DELAY_MS, this.remaining()));
+            this.#runWatchdogIn(Math.min((ttl - this.margin) / RETRIES_PER_TTL, MAX_RETRY_DELAY_MS, this.remaining()));
         }
     }
 
@@ -131,11 +180,20 @@ export class LeaseMonitor extends Deadline {
         stopTimer(this.#watchdog);
     }
 
+    #untilRenewDeadline(): number {
+        return this.#renewLimit?.deadline.remaining() ?? Infinity;
+    }
+
+    #hasExceededHoldLimit(): boolean {
+        return this.#holdLimit?.isReached === true && this.untilExpiry() === 0;
+    }
+
     #scheduleWatchdog(): void {
         const [ttl, remaining] = [this.#renewalTtl, this.remaining()];
         // At the limit, renewals only detect a loss, so they need not speed up as the deadline approaches.
-        const span = this.#holdLimit?.isReached ? ttl : Math.min(ttl, remaining);
-        this.#runWatchdogIn(ttl === 0 ? remaining : Math.min(span / RENEWALS_PER_TTL, remaining));
+        const span = this.#holdLimit?.isReached ? ttl : Math.min(ttl, this.untilExpiry());
+        const interval = Math.min(span / RENEWALS_PER_TTL, this.#untilRenewDeadline() / RENEWALS_PER_RENEW_DEADLINE);
+        this.#runWatchdogIn(ttl === 0 ? remaining : Math.min(interval, remaining));
     }
 
     #runWatchdogIn(delay: number): void {

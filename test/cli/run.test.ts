@@ -3,6 +3,7 @@ import { assert } from 'chai';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
+import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
 import { Cli, uriOf } from './Cli';
 import type { CliOptions } from './Cli';
@@ -106,6 +107,17 @@ suite('redis-lock run', () => {
         await server.client.del('lost');
         assert.include(await cli.result(), { stdout: 'started\ntrapping\nterminated\n', exitCode: 76 });
         assert.match(cli.stderr, /^redis-lock: .*"lost"/m);
+    });
+
+    test('when it is cut off, sends SIGTERM at the renew deadline, and SIGKILL without waiting for 5 s', async () => {
+        const proxy = await TcpProxy.start(server.port);
+        const script = 'trap "echo terminated; sleep 4; echo overlapped; exit" TERM; echo trapping; sleep 600 & wait';
+        const cli = new Cli(['run', 'cut-off', ...SHORT_TTL, '--', 'sh', '-c', script], { uri: uriOf(proxy) });
+        await waitFor(() => cli.stdout.includes('trapping'));
+        proxy.rejectScripts('LOADING Redis is loading the dataset in memory');
+        await waitFor(() => cli.stderr.includes('could not be renewed'));
+        proxy.rejectScripts(undefined);
+        assert.include(await cli.result(), { stdout: 'trapping\nterminated\n', exitCode: 76 });
     });
 
     test('does not start the command if the lock is already lost', async () => {

@@ -183,10 +183,12 @@ export class Caller {
         const { faultLevel, random, time, workload } = this.#simulator;
         const controller = new AbortController();
         if (random.chance(0.1)) time.after(random.between(0, 2000), () => controller.abort());
+        const ttl = random.pick(TTLS_MS);
         const options = {
             timeout: random.pick([Infinity, Infinity, Infinity, Infinity, 0, random.between(1, 1000)]),
             maxWaiters: random.chance(0.1) ? random.between(1, 3) : Infinity,
-            ttl: random.pick(TTLS_MS),
+            ttl,
+            renewDeadline: this.#randomRenewDeadline(ttl),
             autoRenew: faultLevel === 'none' || random.chance(0.7),
             minHoldTime: random.chance(0.2) ? random.between(1, 1000) : 0,
             owner: random.pick([undefined, 'owner']),
@@ -194,6 +196,11 @@ export class Caller {
         };
         const keys = random.chance(MULTI_KEY_SHARE[workload]) ? KEYS : random.pick(KEYS);
         return this.#request(keys, limit, options);
+    }
+
+    #randomRenewDeadline(ttl: number): number | undefined {
+        const { random } = this.#simulator;
+        return random.chance(0.25) ? random.between(Math.floor(ttl / 3) + 1, ttl - 1) : undefined;
     }
 
     /** Runs the callback under a lock that it takes with the given method. */
@@ -259,9 +266,9 @@ export class Caller {
         const { random, time } = this.#simulator;
         const {
             limit,
-            options: { owner, signal, ttl },
+            options: { owner, renewDeadline, signal, ttl },
         } = request;
-        const options = { ...limitOptions(limit), owner, signal, ttl };
+        const options = { ...limitOptions(limit), owner, renewDeadline, signal, ttl };
         let { requestedAt } = request;
         let endWait = this.#beginWait(request);
         let hasLeft = false;
@@ -345,14 +352,16 @@ export class Caller {
             reports.withClaim(
                 { keys: [key], traceId, owner, isResumption: true, requestedAt: time.now },
                 async (claim) => {
-                    const lease = await lock.resume(traceId, key, owner, { ttl: random.pick(TTLS_MS) });
+                    const ttl = random.pick(TTLS_MS);
+                    const options = { ttl, renewDeadline: this.#randomRenewDeadline(ttl) };
+                    const lease = await lock.resume(traceId, key, owner, options);
                     if (lease === null) {
                         if (resumeCount === 0) reports.checkRefusedResume(claim, original);
                         return;
                     }
                     resumeCount += 1;
                     if (resumeCount > 1) reports.checkSecondResume(key, owner);
-                    await this.#criticalSection(lease, { ...request, options: {} });
+                    await this.#criticalSection(lease, { ...request, options });
                     await this.#release(lease);
                 },
             );

@@ -5,6 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isatty } from 'node:tty';
 import { errorCode, isLockError } from '../../errors';
 import type { Lease, RedisLock } from '../../index';
+import { defaultRenewDeadline } from '../../lease/AcquireRequest';
+import { LeaseHandle } from '../../lease/LeaseHandle';
 import { ExitCode, exitCodeForSignal } from '../exitCodes';
 import { printMessage } from '../output';
 import { ProcessTree } from '../processTree';
@@ -13,6 +15,7 @@ export interface RunOptions {
     readonly try?: boolean;
     readonly timeout?: number;
     readonly ttl?: number;
+    readonly renewDeadline?: number;
     readonly minHoldTime?: number;
     readonly maxHoldTime?: number;
     readonly permits?: number;
@@ -29,6 +32,7 @@ const WAIT_NOTICE_MS = 1000;
 /**
  * Runs a command while holding a lock.
  *
+ * @param defaultTtl the lock's `options.ttl`
  * @returns the command's exit code, or 128 + n if signal n ended the command or the wait for the lock
  * @throws `LOCK_TIMEOUT`; `LOCK_LOST`, after the command has been terminated
  */
@@ -37,8 +41,9 @@ export async function run(
     key: string,
     command: readonly string[],
     options: RunOptions,
+    defaultTtl: number,
 ): Promise<number> {
-    const { ttl, minHoldTime, maxHoldTime, permits } = options;
+    const { ttl, renewDeadline = defaultRenewDeadline(ttl ?? defaultTtl), minHoldTime, maxHoldTime, permits } = options;
     const timeout = options.try ? 0 : (options.timeout ?? Infinity);
     const interrupt = new AbortController();
     const { signal } = interrupt;
@@ -51,7 +56,7 @@ export async function run(
     const notice = timeout > WAIT_NOTICE_MS ? setTimeout(announceWait, WAIT_NOTICE_MS) : undefined;
     try {
         // A service's options.max_waiters sheds requests, but a job must not be dropped.
-        const terms = { timeout, ttl, minHoldTime, maxHoldTime, permits, signal, maxWaiters: Infinity };
+        const terms = { timeout, ttl, renewDeadline, minHoldTime, maxHoldTime, permits, signal, maxWaiters: Infinity };
         return await lock.withLock(null, key, terms, (lease) => {
             clearTimeout(notice);
             isRunning = true;
@@ -85,7 +90,7 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
     const isDetached = !HAS_TERMINAL;
     let termination: Promise<void> | undefined;
     const terminate = (): void => {
-        termination ??= tree.terminate();
+        termination ??= tree.terminate(() => timeToStop(lease));
     };
     // A stopped supervisor renews nothing, so the command must never run while it is stopped. This is set up
     // before the command starts, to leave no gap. The handler runs in a later tick, when `tree` exists.
@@ -119,6 +124,11 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
     if (code === null || interrupted.aborted || !lease.isHeld()) terminate();
     await termination;
     return code ?? exitCodeForSignal(signal);
+}
+
+/** After failed renewals, the key keeps a successor out until it expires. Any other termination has no such limit. */
+function timeToStop(lease: Lease): number {
+    return lease instanceof LeaseHandle && lease.grant.hasFailedToRenew() ? lease.grant.untilExpiry() : Infinity;
 }
 
 /** Unlike `once`, it does not reject on an error event. The signal is null unless the code is. */
