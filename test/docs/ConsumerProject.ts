@@ -29,7 +29,12 @@ export class ConsumerProject {
         execFileSync('tar', ['xzf', this.#path(this.tarball.filename), '-C', target, '--strip-components=1']);
 
         const { dependencies } = JSON.parse(read('package.json')) as { dependencies: object };
-        for (const name of [...Object.keys(dependencies), 'pip-services4-container-node', '@types/node']) {
+        for (const name of [
+            ...Object.keys(dependencies),
+            'pip-services4-container-node',
+            '@types/node',
+            '@opentelemetry/api',
+        ]) {
             symlinkSync(join(ROOT, 'node_modules', name), this.#path(`node_modules/${name}`));
         }
     }

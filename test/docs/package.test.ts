@@ -110,6 +110,12 @@ void lockProvider.useFactory().then(async (lock) => {
 });
 `;
 
+const REPORT_OPTIONAL_MODULES = `
+process.on('exit', () => {
+    for (const path of Object.keys(require.cache)) if (path.includes('@opentelemetry')) console.log(path);
+});
+`;
+
 /** Runs each snippet with a lock client of its own. */
 const RUN_SNIPPETS = `
 import { lockProvider } from './AppLock.js';
@@ -210,8 +216,12 @@ suite('Packed package', () => {
         }
     });
 
-    test("runs the README's first example", () => {
-        assert.match(project.node('introduction.mjs'), /^Holding order:42 with fencing token \d+\n$/);
+    test("runs the README's first example, without loading the optional OpenTelemetry API", () => {
+        project.write('reportOptional.cjs', REPORT_OPTIONAL_MODULES);
+        assert.match(
+            project.node('--require', './reportOptional.cjs', 'introduction.mjs'),
+            /^Holding order:42 with fencing token \d+\n$/,
+        );
     });
 
     const TOOLCHAINS = [
