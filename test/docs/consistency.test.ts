@@ -57,7 +57,7 @@ suite('Documentation', () => {
 });
 
 suite('Sample configuration', () => {
-    for (const file of readdirSync(join(ROOT, 'config'))) {
+    for (const file of readdirSync(join(ROOT, 'config')).filter((name) => name !== 'alerts.yml')) {
         test(`${file} is valid`, () => configureLockFrom(join(ROOT, 'config', file)));
     }
 });

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { assert } from 'chai';
 import { MemoryStore } from '../../src/store/MemoryStore';
 import { openObservedLock, TelemetryRecorder } from '../support/telemetry';
-import { blocksOf, read, ROOT, rowsOf } from './pages';
+import { read, ROOT, rowsOf } from './pages';
 
 const RUNBOOK = 'docs/runbook.md';
 
@@ -36,9 +36,15 @@ suite('The runbook', () => {
         const documented = tableOf('Metric').flatMap(([, , series = '']) =>
             ['count', 'min', 'max', 'average'].map((suffix) => series.replace(/\{.*/, '').replace('*', suffix)),
         );
-        const rules = blocksOf(RUNBOOK, 'yaml').find((block) => block.startsWith('groups:')) ?? '';
-        const queried = rules.match(/\b(exec|redis_lock)_\w+/g) ?? assert.fail('The runbook has no rules.');
+        // open-telemetry.test.ts checks the names that only OpenTelemetry exports.
+        const rules = read('config/alerts.yml').replaceAll(/redis_lock_(\w+_total|acquire_duration)\b/g, '');
+        const queried = rules.match(/\b(exec|redis_lock)_\w+/g) ?? assert.fail('There are no rules.');
         assert.includeMembers(documented, queried);
+    });
+
+    test('names only alerts that exist', () => {
+        const named = read(RUNBOOK).match(/(?<=`)RedisLock\w+/g) ?? assert.fail('The runbook names no alerts.');
+        assert.includeMembers(read('config/alerts.yml').match(/(?<=alert: )\w+/g) ?? [], named);
     });
 
     test('quotes only log messages that exist in the source', () => {
