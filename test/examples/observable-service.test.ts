@@ -1,0 +1,43 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import { assert } from 'chai';
+import { afterTest } from '../support/hooks';
+import { RedisServer } from '../support/RedisServer';
+import { waitFor } from '../support/waitFor';
+
+suite('The observable service', () => {
+    test('shows an order and an outage in its spans, metrics, log and readiness, and exits on SIGTERM', async () => {
+        const redis = await RedisServer.start();
+        const env = {
+            ...process.env,
+            REDIS_URI: `redis://${redis.host}:${redis.port}`,
+            HOST: '127.0.0.1',
+            PORT: '0',
+            NODE_V8_COVERAGE: '',
+        };
+        const service = spawn(process.execPath, [join(__dirname, '../../examples/observable-service.js')], { env });
+        afterTest(() => service.kill('SIGKILL'));
+        let output = '';
+        for (const stream of [service.stdout, service.stderr]) stream.on('data', (chunk) => (output += String(chunk)));
+        const port = (): string | undefined => /Listening on port (\d+)\n/.exec(output)?.[1];
+        await waitFor(port, undefined, 60_000);
+        const send = (path: string, method = 'GET'): Promise<Response> =>
+            fetch(`http://127.0.0.1:${port()}${path}`, { method });
+        const metric = async (name: string): Promise<string | undefined> =>
+            new RegExp(`^redis_lock_${name}(?:\\{.*\\})? (.+)$`, 'm').exec(await (await send('/metrics')).text())?.[1];
+
+        assert.strictEqual((await send('/ready')).status, 200);
+        assert.strictEqual((await send('/orders/42', 'POST')).status, 200);
+        await waitFor(() => output.includes("name: 'redis_lock.critical_section'"));
+        assert.strictEqual(await metric('hold_duration_count'), '1');
+
+        await redis.kill();
+        await waitFor(() => metric('client_disconnected'), '1');
+        await waitFor(() => output.includes('Lost the connection to Redis'));
+        assert.strictEqual((await send('/ready')).status, 503);
+
+        service.kill('SIGTERM');
+        assert.deepEqual(await once(service, 'exit'), [0, null]);
+    });
+});
