@@ -69,6 +69,9 @@ export interface LockStore {
      */
     takeHandoff?(key: string, holderId: string): number | undefined;
 
+    /** Reports the loss of a granted key as it happens. Only a memory store can: otherwise the next renewal reveals it. */
+    observeLoss?(key: string, holderId: string, onLoss: () => void): void;
+
     /**
      * Transfers an exclusive lock to a new holder id, and extends it to at least `ttl`.
      *

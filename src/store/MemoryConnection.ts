@@ -1,0 +1,93 @@
+import { monotonicNow } from '../time';
+import { escapeGlob } from './glob';
+import type { AcquireReply, LockStore, Release, StoredLock, StoreListener } from './LockStore';
+import type { MemoryStore } from './MemoryStore';
+
+/** One session's access to a {@link MemoryStore}. It applies `options.key_prefix`, and fails during an outage. */
+export class MemoryConnection implements LockStore {
+    readonly isLivenessDetectable = true;
+    readonly #store: MemoryStore;
+    readonly #prefix: string;
+    #listener: StoreListener | undefined;
+    /** They are delivered as the outage ends, so that a test does not have to wait for a retry. */
+    readonly #pendingReleases: Release[] = [];
+
+    constructor(store: MemoryStore, prefix: string) {
+        this.#store = store;
+        this.#prefix = prefix;
+    }
+
+    get address(): string {
+        return this.#store.address;
+    }
+
+    get hasPendingReleases(): boolean {
+        return this.#pendingReleases.length > 0;
+    }
+
+    open(listener: StoreListener): Promise<void> {
+        this.#listener = {
+            onNotification: (holderId) => listener.onNotification(holderId),
+            onConnectionLost: (address, cause) => listener.onConnectionLost(address, cause),
+            onConnectionRestored: (address, downtimeMs) => {
+                for (const release of this.#pendingReleases.splice(0)) void this.release(release);
+                listener.onConnectionRestored(address, downtimeMs);
+            },
+        };
+        return this.#failure() ?? this.#store.open(this.#listener);
+    }
+
+    close(): void {
+        if (this.#listener !== undefined) this.#store.close(this.#listener);
+    }
+
+    subscribe(): Promise<void> {
+        return this.#store.subscribe();
+    }
+
+    checkSubscription(): void {}
+
+    acquire(key: string, holderId: string, ttl: number, ticket?: number, maxWaiters?: number): Promise<AcquireReply> {
+        return this.#failure() ?? this.#store.acquire(this.#prefix + key, holderId, ttl, ticket, maxWaiters);
+    }
+
+    observeLoss(key: string, holderId: string, onLoss: () => void): void {
+        this.#store.observeLoss(this.#prefix + key, holderId, onLoss);
+    }
+
+    transfer(key: string, previousHolderId: string, holderId: string, ttl: number): Promise<number | undefined> {
+        return this.#failure() ?? this.#store.transfer(this.#prefix + key, previousHolderId, holderId, ttl);
+    }
+
+    renew(key: string, holderId: string, ttl: number): Promise<boolean> {
+        return this.#failure() ?? this.#store.renew(this.#prefix + key, holderId, ttl);
+    }
+
+    release(release: Release): Promise<boolean> {
+        const { outage } = this.#store;
+        if (outage === undefined) return this.#store.release({ ...release, key: this.#prefix + release.key });
+        // No request of this holder has reached the store.
+        if (release.requestedAt > outage.startedAt) return Promise.resolve(false);
+        if (release.expiresAt > monotonicNow()) this.#pendingReleases.push(release);
+        return Promise.reject(outage.error);
+    }
+
+    inspect(key: string): Promise<StoredLock> {
+        return this.#failure() ?? this.#store.inspect(this.#prefix + key);
+    }
+
+    async list(pattern: string): Promise<string[]> {
+        const keys = await (this.#failure() ?? this.#store.list(escapeGlob(this.#prefix) + pattern));
+        return keys.map((key) => key.slice(this.#prefix.length));
+    }
+
+    checkHealth(): Promise<void> {
+        return this.#failure() ?? this.#store.checkHealth();
+    }
+
+    /** Returns undefined unless the store has an outage. */
+    #failure(): Promise<never> | undefined {
+        const { outage } = this.#store;
+        return outage && Promise.reject(outage.error);
+    }
+}
