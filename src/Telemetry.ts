@@ -1,7 +1,7 @@
 import { format } from 'node:util';
 import type { IReferences } from 'pip-services4-components-node';
 import type { LockContext } from './context';
-import { badArgument, formatKeys, isLockError, isQueueFullError } from './errors';
+import { badArgument, formatKeys, isLockError, isQueueFullError, reasonOf } from './errors';
 import type { LockKeys } from './keys';
 import { callEach } from './observability/callEach';
 import { COUNTERS, GAUGES } from './observability/LockEvent';
@@ -304,9 +304,7 @@ export class Telemetry {
     connectionLost(address: string, cause: Error): void {
         this.observeConnection(this.#session);
         this.count('connection.lost');
-        // The message of a lock error would repeat the address.
-        const reason = typeof cause.cause === 'string' ? cause.cause : cause.message;
-        this.log('warn', null, 'Lost the connection to Redis at %s: %s', address, reason);
+        this.log('warn', null, 'Lost the connection to Redis at %s: %s', address, reasonOf(cause));
     }
 
     connectionRestored(address: string, downtimeMs: number): void {

@@ -100,10 +100,11 @@ export class RedisStore implements LockStore {
         this.#listener = listener;
         await this.#connection.open(() => probeScripts(this.#connection, this.#settings), {
             onFewerReplicas: (address, required) => listener.onFewerReplicas?.(address, required),
-            onConnectionLost: (address, cause) => {
+            onConnectionLost: (address, cause, wasIdle) => {
                 this.#gracePeriod.onConnectionLost();
-                listener.onConnectionLost(address, cause);
+                listener.onConnectionLost(address, cause, wasIdle);
             },
+            onReconnectFailed: (address, cause) => listener.onReconnectFailed?.(address, cause),
             onConnectionRestored: (address, downtimeMs) => {
                 this.#gracePeriod.onConnectionRestored();
                 this.#releases.repeatRecent(address);

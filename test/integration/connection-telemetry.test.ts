@@ -1,6 +1,8 @@
 import { assert } from 'chai';
 import { Cluster, Redis } from 'ioredis';
+import type { RedisLock } from '../../src';
 import { assertRejects } from '../support/assertRejects';
+import { afterTest } from '../support/hooks';
 import { connectionSettings } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { RedisCluster } from '../support/RedisCluster';
@@ -31,6 +33,38 @@ suite('Connection telemetry', () => {
             assert.lengthOf(lines, count);
             for (const line of lines) assert.include(line, `connection to Redis at ${address}`);
         }
+    }
+
+    /** Defines the tests for servers that close idle connections. */
+    function idleContract(deployment: () => { servers: readonly RedisServer[]; settings: Settings }): void {
+        test('does not report the end of idle connections, but confirms its leases afterwards', async () => {
+            const { servers, settings } = deployment();
+            const lock = await openObservedLock(recorder, { ...settings, 'options.ttl': 600_000 });
+            const lease = await lock.acquire(null, 'idle');
+            await assertRejects(lock.acquire(null, 'idle', { timeout: 100 }), 'LOCK_TIMEOUT');
+            await waitUntilIdle(lock);
+            for (const { client } of servers) await client.flushall();
+            await Promise.all(servers.map(disconnectClients));
+            await waitFor(() => lease.signal.aborted);
+            assert.isEmpty(recorder.linesMatching(/the connection|reconnect|notifications/));
+            assert.strictEqual(recorder.metric('connection.lost'), 0);
+            assert.strictEqual(recorder.metric('renew.exec_errors'), 0);
+        });
+
+        test('names a changed password as the cause, once for each server', async () => {
+            const { servers, settings } = deployment();
+            await waitUntilIdle(await openObservedLock(recorder, settings));
+            for (const { client } of servers) {
+                afterTest(() => client.config('SET', 'requirepass', ''));
+                await client.config('SET', 'requirepass', 'secret');
+            }
+            await Promise.all(servers.map(disconnectClients));
+            await waitForLines(/NOAUTH/, servers.length);
+            for (const { client } of servers) await client.config('SET', 'requirepass', '');
+            await waitForLines(RESTORED, servers.length);
+            assert.lengthOf(recorder.linesMatching(/NOAUTH/), servers.length);
+            assert.strictEqual(recorder.metric('connection.lost'), servers.length);
+        });
     }
 
     suite('standalone', () => {
@@ -65,6 +99,18 @@ suite('Connection telemetry', () => {
             await waitFor(() => proxy.connectionCount > 3);
             await redis.restart();
             await assertOutagesReported(addressOf(proxy));
+        });
+
+        idleContract(() => ({ servers: [redis], settings: redis.settings }));
+
+        test('names a changed password once, after it has logged only that the connection was closed', async () => {
+            await redis.client.acl('SETUSER', 'app', 'on', '>old', '~*', '&*', '+@all');
+            const lock = await openObservedLock(recorder, { 'connection.uri': `redis://app:old@${addressOf(redis)}` });
+            await redis.client.acl('SETUSER', 'app', 'resetpass', '>new');
+            await disconnectWithRequestInFlight(redis, () => assertRejects(lock.tryAcquire(null, 'key')));
+            for (let count = 0; count < 2; count++) await assertRejects(lock.checkHealth(null), 'CONNECTION_FAILED');
+            assert.lengthOf(recorder.warnings, 2);
+            assert.match(recorder.warnings.join(), /Lost the connection .*closed,.*Cannot reconnect .*: WRONGPASS/);
         });
 
         test('names an unresponsive server as the cause', async () => {
@@ -123,9 +169,14 @@ suite('Connection telemetry', () => {
             );
         });
 
+        function settings(): Settings {
+            return { ...sentinel.settings, 'options.topology': 'sentinel', 'options.sentinel_name': 'locks' };
+        }
+
+        idleContract(() => ({ servers: [primary], settings: settings() }));
+
         test('reports the outage of the primary once, under the name of the group', async () => {
-            const settings = { ...sentinel.settings, 'options.topology': 'sentinel', 'options.sentinel_name': 'locks' };
-            const lock = await openObservedLock(recorder, settings);
+            const lock = await openObservedLock(recorder, settings());
             await primary.kill();
             await assertRejects(lock.tryAcquire(null, 'key'), 'CONNECTION_FAILED');
             await primary.restart();
@@ -159,18 +210,21 @@ suite('Connection telemetry', () => {
             const lock = await openObservedLock(recorder, cluster.settings);
             const primary = await cluster.primaryOf('key');
             await lock.acquire(null, 'key');
-            await primary.client.call('CLIENT', 'KILL', 'TYPE', 'normal');
+            await disconnectWithRequestInFlight(primary, () => lock.tryAcquire(null, '{key}:other'));
             await assertOutagesReported(addressOf(primary));
         });
+
+        idleContract(() => ({ servers: cluster.servers.slice(0, 3), settings: cluster.settings }));
     });
 
     suite('Redlock', () => {
         let node: RedisServer;
+        let nodes: RedisServer[];
         let settings: Settings;
 
         setup(async () => {
             node = await RedisServer.start();
-            const nodes = [node, await RedisServer.start(), await RedisServer.start()];
+            nodes = [node, await RedisServer.start(), await RedisServer.start()];
             settings = { ...connectionSettings(nodes), 'options.topology': 'redlock', 'options.grace_period': 0 };
         });
 
@@ -178,6 +232,7 @@ suite('Connection telemetry', () => {
             const lock = await openObservedLock(recorder, settings);
             await node.kill();
             await lock.withLock(null, 'key', () => undefined);
+            await waitForLines(LOST);
             await node.restart();
             await assertOutagesReported(addressOf(node));
         });
@@ -188,12 +243,35 @@ suite('Connection telemetry', () => {
             await waitForLines(LOST);
             await node.restart();
             await waitForLines(RESTORED);
+            await node.kill();
+            await waitForLines(LOST, 2);
             await node.restart();
             await assertOutagesReported(addressOf(node), 2);
         });
+
+        idleContract(() => ({ servers: nodes, settings }));
     });
 });
 
 function addressOf({ host, port }: { host: string; port: number }): string {
     return `${host}:${port}`;
+}
+
+function disconnectClients({ client }: RedisServer): Promise<unknown> {
+    return Promise.all(['normal', 'pubsub'].map((type) => client.call('CLIENT', 'KILL', 'TYPE', type)));
+}
+
+async function disconnectWithRequestInFlight(server: RedisServer, request: () => Promise<unknown>): Promise<void> {
+    await server.client.call('CLIENT', 'PAUSE', 60_000, 'WRITE');
+    const result = request();
+    await waitFor(async () => (await server.client.info('clients')).includes('blocked_clients:1'));
+    await disconnectClients(server);
+    await server.client.call('CLIENT', 'UNPAUSE');
+    await result;
+}
+
+/** Connects to every server, and waits for the replies that Redlock leaves outstanding. */
+async function waitUntilIdle(lock: RedisLock): Promise<void> {
+    await lock.checkHealth(null);
+    await lock.list(null, '*');
 }

@@ -45,6 +45,8 @@ export class Driver {
     #subscription: Subscription | undefined;
     #reconnectTimer: NodeJS.Timeout | undefined;
     #incompatibility: LockError | undefined;
+    /** Whether the latest disconnect was that of an idle connection, and the client has not ended since. */
+    #wasClosedWhileIdle = false;
     #isClosed = false;
 
     /**
@@ -87,7 +89,13 @@ export class Driver {
      */
     start(stallTimeoutMs: number, events: ClientEvents): void {
         for (const event of ['close', 'end', '-node']) this.#client.on(event, this.#refreshOptions);
-        observeClient(this.#client, this.address, events);
+        observeClient(this.#client, this.address, {
+            ...events,
+            onPrimaryLost: (fault, wasIdle) => {
+                this.#wasClosedWhileIdle = wasIdle;
+                events.onPrimaryLost(fault, wasIdle);
+            },
+        });
         this.#client.on('ready', () => this.#subscription?.onPublisherRestored());
         this.#reconnectWhenEnded();
         this.#stallDetector = new StallDetector(stallTimeoutMs, () => this.#nodeClients());
@@ -169,7 +177,11 @@ export class Driver {
         const reconnect = (): void => void this.#client.connect().catch(() => undefined);
         this.#client.on('end', () => {
             stopTimer(this.#reconnectTimer);
-            if (!this.#isClosed) this.#reconnectTimer = startTimer(backoff.nextDelay(), reconnect).ref();
+            if (this.#isClosed) return;
+            // A Cluster client ends with its last connection, and would fail every request during the backoff.
+            if (this.#wasClosedWhileIdle) reconnect();
+            else this.#reconnectTimer = startTimer(backoff.nextDelay(), reconnect).ref();
+            this.#wasClosedWhileIdle = false;
         });
     }
 

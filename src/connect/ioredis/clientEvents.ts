@@ -1,4 +1,5 @@
 /* Translates the events of standalone, Sentinel and Cluster clients into one vocabulary. */
+import { errorCode } from '../../errors';
 import { isConnectionClosed, UNEXPLAINED_CLOSE } from '../failures';
 import { slotOwners } from './hashSlots';
 import { isClusterClient } from './RedisClient';
@@ -14,8 +15,12 @@ export interface Fault {
 export interface ClientEvents {
     /** A connection or a connection attempt failed. ioredis rejects the affected commands without this cause. */
     onError(fault: Fault): void;
-    /** A primary is no longer connected, or no longer serves all of its keys. */
-    onPrimaryLost(fault: Fault): void;
+    /**
+     * A primary is no longer connected, or no longer serves all of its keys.
+     *
+     * @param wasIdle whether the other side closed a working connection that had no request in flight
+     */
+    onPrimaryLost(fault: Fault, wasIdle: boolean): void;
     /** A new connection is ready, so earlier errors and cached facts about the server are obsolete. */
     onReady(): void;
 }
@@ -32,13 +37,15 @@ export async function checkClusterNode(cluster: ClusterClient, address: string):
     const refreshError = await new Promise((resolve) => cluster.refreshSlotsCache(resolve));
     // No known node answers, for example because all pods have new addresses. Start again from the seeds.
     if (refreshError && cluster.status === 'ready') cluster.disconnect(true);
+    // The client reconnects as a whole when its last node has closed. This waits for that attempt.
+    if (cluster.status !== 'ready') await cluster.call('ping');
     const node = cluster.nodes('master').find((primary) => clusterAddressOf(primary) === address);
     if (node !== undefined) {
         await node.call('ping');
         return;
     }
     const isStillOwner = slotOwners(cluster).includes(address);
-    if (isStillOwner || cluster.status !== 'ready') throw new Error(`${address} has not been replaced`);
+    if (isStillOwner || cluster.status !== 'ready') throw new Error('Connection is closed.');
 }
 
 /**
@@ -52,6 +59,7 @@ export function ignoreRepeatedSocketErrors(client: Pick<NodeClient, 'on' | 'stre
 function observeNode(node: NodeClient, address: string, events: ClientEvents, isPrimary: () => boolean): void {
     let socketError: Error | undefined;
     let wasReady = false;
+    let wasIdle = false;
     ignoreRepeatedSocketErrors(node);
     resetAbandonedSockets(node);
     node.on('error', (error: Error) => {
@@ -72,6 +80,15 @@ function observeNode(node: NodeClient, address: string, events: ClientEvents, is
     node.on('connecting', () => {
         socketError = undefined;
     });
+    node.on('connect', () => {
+        // By the time of the `close` event, ioredis has rejected the requests that were in flight.
+        const onClosedByPeer = (): void => {
+            wasIdle = wasReady && socketError === undefined && node.commandQueue.length === 0;
+        };
+        node.stream?.prependOnceListener('end', onClosedByPeer);
+        // Some load balancers end an idle connection with a reset.
+        node.stream?.prependOnceListener('error', (error) => errorCode(error) === 'ECONNRESET' && onClosedByPeer());
+    });
     node.on('ready', () => {
         wasReady = true;
     });
@@ -80,9 +97,10 @@ function observeNode(node: NodeClient, address: string, events: ClientEvents, is
         if (wasReady || socketError !== undefined) {
             const fault = { address, error: socketError ?? new Error(UNEXPLAINED_CLOSE) };
             events.onError(fault);
-            if (isPrimary()) events.onPrimaryLost(fault);
+            if (isPrimary()) events.onPrimaryLost(fault, wasIdle);
         }
         wasReady = false;
+        wasIdle = false;
     });
 }
 
@@ -114,7 +132,10 @@ function observeCluster(cluster: ClusterClient, address: string, events: ClientE
         owners = slotOwners(cluster);
         for (const previous of new Set(previousOwners.filter((owner, slot) => owner !== owners[slot]))) {
             if (previous === undefined) continue;
-            events.onPrimaryLost({ address: previous, error: new Error('hash slots have moved to another node') });
+            events.onPrimaryLost(
+                { address: previous, error: new Error('hash slots have moved to another node') },
+                false,
+            );
         }
     });
 }
