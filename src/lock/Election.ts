@@ -7,6 +7,9 @@ export type Cleanup = () => unknown;
  * Runs each time the candidate becomes the leader. The term continues after it returns, so it can either start
  * something and return a {@link Cleanup}, or run until `lease.signal` aborts. Work that neither of them awaits can
  * outlast the term, and overlap with the next leader.
+ *
+ * The candidate waits for both, however long they take, and meanwhile renews a lock that it still has. One TTL after
+ * the end of the term, it logs an error, and `checkHealth` fails with `LEADER_OVERDUE`.
  */
 export type ElectedCallback = (lease: Lease) => void | Cleanup | Promise<void | Cleanup>;
 
