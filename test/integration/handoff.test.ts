@@ -13,7 +13,6 @@ import { acquiredKey, queueKey, standbyKey } from '../support/redisKeys';
 import { RedisServer } from '../support/RedisServer';
 import { realTime, stubTime } from '../support/stubTime';
 import { TcpProxy } from '../support/TcpProxy';
-import { openObservedLock, TelemetryRecorder } from '../support/telemetry';
 import { waitFor } from '../support/waitFor';
 
 const HOUR = 3_600_000;
@@ -176,11 +175,14 @@ suite('Handoff', () => {
     });
 
     test('a handoff grants nothing once the connection has been lost, because the server may be deposed', async () => {
-        const recorder = new TelemetryRecorder();
         const proxy = await TcpProxy.start(redis.port);
-        const standby = await standBy(await openObservedLock(recorder, { ...proxy.settings, ...OPTIONS }));
+        const waiter = await open(proxy.settings);
+        const standby = await standBy(waiter);
+        const { connectionCount } = proxy;
         await redis.client.call('CLIENT', 'KILL', 'TYPE', 'normal');
-        await waitFor(() => recorder.linesMatching(/Restored/).length);
+        await waitFor(() => proxy.connectionCount > connectionCount);
+        // The first reply shows that the connection is ready, and the second that its probe has returned.
+        for (let round = 0; round < 2; round++) await waiter.inspect(null, 'key');
         await assertOnlyPolls(standby, standby.nonce);
     });
 
