@@ -106,8 +106,8 @@ suite('Telemetry', () => {
             redis.pause();
             await assertRejects(patient.acquire('trace', 'key', { timeout: 10 }), 'CONNECTION_FAILED');
             redis.resume();
-            // The late grant, and then its rollback.
-            await waitFor(() => redis.scriptCalls(), 2);
+            // The late grant and its rollback, which is repeated once the client has seen the grant.
+            await waitFor(async () => (await redis.scriptCalls()) > 2);
             assert.isEmpty(observer.linesMatching(/"key"/));
             assert.deepEqual(observer.timings, ['redis_lock.acquire.exec_time']);
             assert.deepEqual(observer.traces, ['redis_lock.acquire: CONNECTION_FAILED']);
