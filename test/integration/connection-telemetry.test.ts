@@ -7,6 +7,7 @@ import { connectionSettings } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { RedisCluster } from '../support/RedisCluster';
 import { RedisServer } from '../support/RedisServer';
+import { realTime, stubTime } from '../support/stubTime';
 import { TcpProxy } from '../support/TcpProxy';
 import { createObservedLock, openObservedLock, TelemetryRecorder } from '../support/telemetry';
 import { waitFor } from '../support/waitFor';
@@ -250,6 +251,17 @@ suite('Connection telemetry', () => {
         });
 
         idleContract(() => ({ servers: nodes, settings }));
+
+        test("does not report a node that closes during the renewal after another node's idle reconnect", async () => {
+            const lock = await openObservedLock(recorder, { ...settings, 'options.command_timeout': 60_000 });
+            await lock.acquire(null, 'key', { ttl: 600_000 });
+            await waitUntilIdle(lock);
+            const now = realTime.monotonicNow();
+            stubTime({ monotonicNow: () => now });
+            await disconnectWithRequestInFlight(nodes[1] ?? assert.fail(), () => disconnectClients(node));
+            await lock.list(null, '*');
+            assert.isEmpty(recorder.warnings);
+        });
     });
 });
 
