@@ -211,7 +211,8 @@ suite('Connection telemetry', () => {
             const lock = await openObservedLock(recorder, cluster.settings);
             const primary = await cluster.primaryOf('key');
             await lock.acquire(null, 'key');
-            await disconnectWithRequestInFlight(primary, () => lock.tryAcquire(null, '{key}:other'));
+            // After the reconnect, the client holds off if the Cluster has only just started.
+            await disconnectWithRequestInFlight(primary, () => lock.tryAcquire(null, '{key}:other').catch(() => null));
             await assertOutagesReported(addressOf(primary));
         });
 
