@@ -4,23 +4,24 @@
  *
  *     npm run simulate -- [count] [first seed] [mutant...]
  *
- * With mutants (see mutants.ts), the search runs once for each of them.
+ * With mutants (see mutants.ts), the search runs once for each of them. The first seed may then be `known`, which
+ * starts each at its `knownSeed`.
  */
 import { loadMutated } from './loadMutated';
 import { MUTANTS } from './mutants';
 import type { Mutant } from './mutants';
 import { Simulator } from './Simulator';
 
-const UNMODIFIED: Mutant = { edits: [], appliesTo: () => true };
+const UNMODIFIED: Mutant = { knownSeed: 1, edits: [], appliesTo: () => true };
 
 const MIN_RUNS_WITH_HANDOFF = 100;
 
 const [count = '1000', firstSeed = '1', ...mutantNames] = process.argv.slice(2);
 
-async function search(simulator: Simulator, { appliesTo, edits }: Mutant): Promise<void> {
+async function search(simulator: Simulator, { appliesTo, edits, knownSeed }: Mutant): Promise<void> {
     const { Simulation } = loadMutated(edits);
     let [grantCount, handoffCount] = [0, 0];
-    for (let seed = Number(firstSeed), runs = 0; runs < Number(count); seed += 1) {
+    for (let seed = firstSeed === 'known' ? knownSeed : Number(firstSeed), runs = 0; runs < Number(count); seed += 1) {
         simulator.reset(seed);
         if (!appliesTo(simulator)) continue;
         runs += 1;

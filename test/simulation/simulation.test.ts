@@ -25,7 +25,7 @@ suite('Simulation', function () {
 
     test('detects every mutant', () => {
         const names = Object.keys(MUTANTS);
-        const results = simulate('300', '1', ...names);
+        const results = simulate('300', 'known', ...names);
         for (const [index, name] of names.entries()) assert.match(results[index] ?? '', /^Seed \d+ /, name);
     });
 });
