@@ -1,5 +1,6 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
+import { badOption } from '../../src/errors';
 import { forcedRelease, NEW_TICKET } from '../../src/store/LockStore';
 import { MemoryStore } from '../../src/store/MemoryStore';
 import { RedlockStore } from '../../src/store/redlock/RedlockStore';
@@ -53,6 +54,15 @@ suite('Redlock during an outage', () => {
             await recovered.release(forcedRelease('key', 'first attempt'));
             assert.propertyVal(await store.acquire('key', 'second attempt', LONG_MS), 'status', 'granted');
         });
+    });
+
+    test('a waiter returns to the earlier nodes when the last one refuses it for good', async () => {
+        const recovered = nodes.map((node) => node.acquire.bind(node));
+        nodes[0].acquire = nodes[1].acquire = refuseConnection;
+        for (let node = 0; node < 2; node++) await assertRejects(store.acquire('key', 'holder', LONG_MS, NEW_TICKET));
+        nodes.forEach((node, index) => (node.acquire = recovered[index] ?? refuseConnection));
+        nodes[2].acquire = () => Promise.reject(badOption('credential.password', 'is wrong.'));
+        assert.propertyVal(await store.acquire('key', 'holder', LONG_MS, NEW_TICKET), 'status', 'granted');
     });
 
     test('a try fails with NO_QUORUM rather than report a lock that only one reachable node has', async () => {
