@@ -22,10 +22,10 @@ export function slotOwners(cluster: ClusterClient): SlotOwners {
     return cluster.slots.map((addresses) => addresses?.[0]);
 }
 
-/** Asks a node, and falls back on {@link slotOwners} if it fails to reply within the limit, in ms. */
+/** Asks a node, and falls back on {@link slotOwners} if it knows no slots or fails to reply within the limit, in ms. */
 export async function readSlotOwners(cluster: ClusterClient, limit: number): Promise<SlotOwners> {
     const ranges = await waitAtMost(cluster.call('cluster', 'slots'), limit).catch(() => undefined);
-    if (ranges === undefined) return slotOwners(cluster);
+    if (!Array.isArray(ranges) || ranges.length === 0) return slotOwners(cluster);
     const owners: SlotOwners = Array.from({ length: SLOT_COUNT });
     for (const [first, last, [, , id]] of ranges as SlotRange[]) owners.fill(id, first, last + 1);
     return owners;
