@@ -1,7 +1,7 @@
 /* Constructs ioredis clients, and gives the reason for each option that differs from the defaults of ioredis. */
 import type { ConnectionOptions } from 'node:tls';
 import { Cluster, Redis } from 'ioredis';
-import type { ClusterOptions, RedisOptions } from 'ioredis';
+import type { ClusterOptions, NatMap, RedisOptions } from 'ioredis';
 import { badArgument } from '../../errors';
 import { monotonicNow } from '../../time';
 import { Backoff } from '../../retry';
@@ -38,6 +38,9 @@ const READONLY_BURST_MS = 20;
 /** Covers MOVED followed by ASK, twice. Longer migrations are retried by RedisConnection, within `command_timeout`. */
 const MAX_REDIRECTIONS = 4;
 const TRYAGAIN_DELAY_MS = 20;
+
+/** The top-level domain is reserved, and never resolves (RFC 6761). */
+const UNKNOWN_NODE = { host: 'unknown-cluster-node.invalid.', port: 6379 };
 
 /**
  * Creates the driver for a standalone server, a Redlock node, a group of Sentinels or a Cluster.
@@ -105,9 +108,10 @@ export function createDriverLike(original: IoredisClient, settings: Settings): D
         requireMember(original, 'startupNodes');
         const { startupNodes } = original as { startupNodes?: (NodeClient['options'] | string | number)[] };
         const seeds = (startupNodes ?? []).map(parseStartupNode);
+        const { natMap } = original.options as ClusterOptions;
         // ioredis 5 replaces redisOptions instead of merging them.
         const redisOptions = { ...(original.options as ClusterOptions).redisOptions, ...nodeOverrides(settings) };
-        const client = duplicate([], { ...clusterOverrides(settings, seeds.length), redisOptions });
+        const client = duplicate([], { ...clusterOverrides(settings, seeds.length, natMap), redisOptions });
         return new Driver(client, describeDeployment(seeds));
     }
     const options = original.options as RedisOptions;
@@ -196,8 +200,10 @@ function sentinelOverrides(settings: Settings, sentinelCount: number): RedisOpti
     };
 }
 
-function clusterOverrides(settings: Settings, seedCount: number): ClusterOptions {
+/** @param natMap that of an application's client */
+function clusterOverrides(settings: Settings, seedCount: number, natMap?: NatMap): ClusterOptions {
     return {
+        natMap: withUnknownNode(natMap),
         lazyConnect: true,
         slotsRefreshTimeout: discoveryTimeout(settings, seedCount),
         // Fail pending commands after one round of the seeds. Driver starts the next round.
@@ -217,6 +223,16 @@ function clusterOverrides(settings: Settings, seedCount: number): ClusterOptions
         enableAutoPipelining: false,
         shardedSubscribers: false,
     };
+}
+
+/**
+ * A Cluster that has lost the address of a node redirects to ":0". ioredis would fill in its defaults, and take locks
+ * from whichever Redis runs on this host.
+ */
+function withUnknownNode(natMap: NatMap = {}): NatMap {
+    // Early releases of ioredis 5 ignore a function.
+    if (typeof natMap !== 'function') return { ...natMap, ':0': UNKNOWN_NODE };
+    return (address) => (address === ':0' ? UNKNOWN_NODE : natMap(address));
 }
 
 /** Divides `connect_timeout` so that unresponsive seeds leave time for the last one, and for the primary. */
