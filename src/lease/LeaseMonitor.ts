@@ -91,9 +91,10 @@ export class LeaseMonitor extends Deadline {
         return renewalError === undefined ? 'expired' : `expired because it could not be renewed: ${renewalError}`;
     }
 
-    /** Whether the deadline has passed because the automatic renewals failed or got no reply. */
+    /** Whether the deadline has passed because renewals failed or got no reply, or for any reason before the expiry. */
     hasFailedToRenew(): boolean {
-        return this.#isRenewalUnconfirmed && this.remaining() === 0 && !this.#hasExceededHoldLimit();
+        if (this.remaining() > 0 || this.#hasExceededHoldLimit()) return false;
+        return this.#isRenewalUnconfirmed || this.untilExpiry() > 0;
     }
 
     /**

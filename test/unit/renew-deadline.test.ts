@@ -146,7 +146,7 @@ suite('renewDeadline', () => {
         assert.include(lossOf(lease), 'could not be renewed');
     });
 
-    test('a renewal without a reply counts as failed, but a stall and a lost key do not', async () => {
+    test('a renewal without a reply and a stall past the deadline count as failed, but a lost key does not', async () => {
         const stalled = await lock.acquire(null, 'stalled', TERMS);
         now += 7000;
         const lost = await lock.acquire(null, 'lost', TERMS);
@@ -155,7 +155,7 @@ suite('renewDeadline', () => {
         const unanswered = await acquire(TERMS);
         store.renew = () => new Promise(() => undefined);
         await advance(6000);
-        assert.deepEqual([unanswered, stalled, lost].map(hasFailedToRenew), [true, false, false]);
+        assert.deepEqual([unanswered, stalled, lost].map(hasFailedToRenew), [true, true, false]);
     });
 
     test('a nested call with a TTL below the margin keeps the lock renewed', async () => {
