@@ -23,6 +23,7 @@ groups:
                 summary: '{{ $value }} lock clients cannot reach Redis.'
 
           # Every election needs one leader. If several services campaign for one key, aggregate across them instead.
+          # It assumes that all replicas campaign for the same keys, without `permits`.
           # Keep `for` above the TTL plus the grace period.
           - alert: RedisLockNoLeader
             expr: max by (job, source) (redis_lock_election_active) > sum by (job, source) (redis_lock_election_leading)
