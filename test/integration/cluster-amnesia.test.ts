@@ -5,12 +5,15 @@ import { RedisCluster } from '../support/RedisCluster';
 import type { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 
+/** Its primary is not the one that a health check without a slot map asks. */
+const KEY = 'k';
+
 suite('A Cluster primary that has forgotten its Cluster', () => {
     test('fails every health check, and its keys are never requested from a default address', async () => {
         const cluster = await RedisCluster.startForSuite();
         afterTest(() => cluster.stop());
         const lock = await openLock(cluster.settings);
-        const primary = await cluster.primaryOf('key');
+        const primary = await cluster.primaryOf(KEY);
         const survivor = cluster.servers.find((server) => server !== primary) as RedisServer;
         await lock.checkHealth(null);
 
@@ -18,14 +21,14 @@ suite('A Cluster primary that has forgotten its Cluster', () => {
         // Each check asks a random node for the slot map.
         for (let check = 0; check < 20; check++) await assertRejects(lock.checkHealth(null), 'CONNECTION_FAILED');
 
-        await waitFor(async () => (await survivor.client.get('key').catch(String))?.endsWith(' :0'));
+        await waitFor(async () => (await survivor.client.get(KEY).catch(String))?.endsWith(' :0'));
         const newcomer = createLock({
             ...survivor.settings,
             'options.topology': 'cluster',
             'options.connect_timeout': 500,
         });
         // Opening fails too if its probe belongs to the same primary.
-        const requestKey = (): Promise<unknown> => newcomer.open(null).then(() => newcomer.tryAcquire(null, 'key'));
+        const requestKey = (): Promise<unknown> => newcomer.open(null).then(() => newcomer.tryAcquire(null, KEY));
         await waitFor(async () =>
             (await assertRejects(requestKey(), 'CONNECTION_FAILED')).message.includes('unknown-cluster-node'),
         );
