@@ -237,6 +237,16 @@ suite('Races and slow replies', () => {
         }
     });
 
+    test('a multi-key try throws if its rollback fails, because the key that it keeps may refuse its rival', async () => {
+        await lock.acquire(null, 'held');
+        const release = store.release.bind(store);
+        store.release = () => {
+            store.release = release;
+            return Promise.reject(outageError());
+        };
+        await assertRejects(lock.tryAcquire(null, ['free', 'held']), 'CONNECTION_FAILED');
+    });
+
     test('a multi-key try that is refused again has no second rollback to wait for', async () => {
         await lock.acquire(null, 'held');
         const requests = recordRequests();
