@@ -109,8 +109,13 @@ export class ProgressChecker {
                 .flatMap((key) => this.#history.ledger.tenures(server, key))
                 .some(({ holderId }) => this.#isUnreleasable(holderId, server));
         if (servers.some(isExcused)) return;
-        // The winner of a Redlock's coordinator cannot wait indefinitely for the others to give their votes back.
-        if (servers.length > 1 && this.#simulator.disturbedUntil > startedAt + commandTimeoutMs) return;
+        const [coordinator] = servers;
+        if (coordinator !== undefined && servers.length > 1) {
+            // The winner of a Redlock's coordinator cannot wait indefinitely for the others to give their votes back.
+            if (this.#simulator.disturbedUntil > startedAt + commandTimeoutMs) return;
+            // A known limitation: if the coordinator changes meanwhile, each try can be refused by another one.
+            if (this.#simulator.hasFailedSince(coordinator, startedAt)) return;
+        }
         this.#reportViolation(`lock ${keys.join()} was free, but none of the simultaneous tries won it`);
     }
 

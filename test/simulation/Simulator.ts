@@ -161,6 +161,13 @@ export class Simulator {
         return Math.max(...machines.map(({ disturbedUntil }) => disturbedUntil));
     }
 
+    /** Whether any client has been unable to use a server since that time. A mere delay does not count. */
+    hasFailedSince(server: FakeServer, time: number): boolean {
+        const wasClosed = (socket: FakeSocket): boolean =>
+            socket.server === server && socket.destroyed && socket.closedAt >= time;
+        return server.machine.disturbedUntil >= time || this.#sockets.some(wasClosed);
+    }
+
     createMachine(): Machine {
         // Leases tolerate a clock drift of 1%.
         const clockRate = this.faultLevel === 'none' ? 1 : 1 + this.random.between(-8, 8) / 1000;
