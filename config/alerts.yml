@@ -32,6 +32,14 @@ groups:
             annotations:
                 summary: An election has no leader.
 
+          # Short terms that keep failing hide from RedisLockNoLeader.
+          - alert: RedisLockLeaderFailing
+            expr: sum by (job, source) (rate({__name__=~"redis_lock_election_failed_terms(_total)?"}[2m])) > 0
+            for: 3m
+            labels: { severity: critical }
+            annotations:
+                summary: A leader callback keeps throwing.
+
           - alert: RedisLockLeaderOverdue
             expr: redis_lock_election_overdue > 0
             labels: { severity: critical }

@@ -9,6 +9,7 @@ export const COUNTERS = [
     'lease.lost',
     'renew.exec_errors',
     'connection.lost',
+    'election.failed_terms',
 ] as const;
 
 export const GAUGES = [

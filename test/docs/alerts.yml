@@ -45,6 +45,19 @@ tests:
           - expr: count by (alertname) (ALERTS)
             eval_time: 32m
 
+    - name: A leader callback that keeps failing raises an alert until it stops, but a single failure does not
+      interval: 1m
+      input_series:
+          - { series: 'redis_lock_election_failed_terms_total{job="o",instance="a"}', values: 0+60x10 600x5 }
+          - { series: 'redis_lock_election_failed_terms{source="t"}', values: 0x5 1x10 }
+      promql_expr_test:
+          - expr: count by (alertname) (ALERTS{alertstate="firing"})
+            eval_time: 9m
+            exp_samples:
+                - { labels: '{alertname="RedisLockLeaderFailing"}', value: 1 }
+          - expr: count by (alertname) (ALERTS)
+            eval_time: 14m
+
     - name: One of two elections has no leader, because of an overdue callback
       interval: 1m
       input_series:

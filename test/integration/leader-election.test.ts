@@ -242,7 +242,7 @@ suite('Leader election', () => {
             throw new Error('startup failed');
         }
 
-        test('the error is logged and the next candidate is elected', async () => {
+        test('the error is logged and counted, and the next candidate is elected', async () => {
             const followerQueued = new Gate();
             await elected(lock.campaign('trace', 'key', () => followerQueued.opened.then(fail)));
             const follower = rival.campaign(null, 'key', idle);
@@ -250,6 +250,7 @@ suite('Leader election', () => {
             followerQueued.open();
             await elected(follower);
             assert.match(recorder.warnings.join(), /^trace: .*startup failed/);
+            assert.strictEqual(recorder.metric('election.failed_terms'), 1);
             assert.isEmpty(processWarnings);
         });
 

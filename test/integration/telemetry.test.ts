@@ -30,6 +30,7 @@ suite('Telemetry', () => {
             'redis_lock.acquire.queue_full': 0,
             'redis_lock.acquire.waiting': 0,
             'redis_lock.lease.lost': 0,
+            'redis_lock.election.failed_terms': 0,
             'redis_lock.lease.held': 0,
             'redis_lock.renew.exec_errors': 0,
             'redis_lock.connection.lost': 0,
