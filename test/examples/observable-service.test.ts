@@ -36,6 +36,7 @@ suite('The observable service', () => {
         await waitFor(() => metric('client_disconnected'), '1');
         await waitFor(() => output.includes('Lost the connection to Redis'));
         assert.strictEqual((await send('/ready')).status, 503);
+        assert.strictEqual((await send('/live')).status, 200);
 
         service.kill('SIGTERM');
         assert.deepEqual(await once(service, 'exit'), [0, null]);
