@@ -79,7 +79,7 @@ suite('Clocks and timers', () => {
             },
         });
         await assertRejects(lock.acquire(null, 'key'), 'LOCK_TIMEOUT');
-        const longest = Math.max(...delays);
-        assert.isTrue(longest > 30_001 && longest <= 40_000, `the longest timer was ${longest} ms`);
+        // A callback that an earlier test has left hanging may still start timers of its own.
+        assert.include(delays, 40_000);
     });
 });
