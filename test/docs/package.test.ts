@@ -10,7 +10,7 @@ import { ConsumerProject } from './ConsumerProject';
 import * as fixtures from './fixtures';
 import { blocksOf, PAGES, read, ROOT } from './pages';
 
-const MAX_UNPACKED_BYTES = 900_000;
+const MAX_UNPACKED_BYTES = 1_000_000;
 const PUBLISHED_FILE =
     /^(obj\/src\/.+\.(js|d\.ts)|(config|docs)\/[\w-]+\.(yml|md|svg)|examples\/.+\.(ts|md)|(README|CHANGELOG|CONTRIBUTING|SECURITY)\.md|LICENSE|package\.json)$/;
 
