@@ -93,7 +93,8 @@ const HINTS: readonly (readonly [pattern: RegExp, hint: string])[] = [
     [/WRONGTYPE/, 'the key holds application data, so choose another one or set options.key_prefix'],
     [/\bOOM\b/, 'Redis has reached its maxmemory limit'],
     [/^MISCONF/, 'Redis cannot write to its disk'],
-    [/announces no address|unknown-cluster-node/, 'check the slot assignment and cluster-announce-ip'],
+    [/255\.255\.255\.255/, 'this stands for a Cluster node whose address the others have lost'],
+    [/announces no address/, 'check the slot assignment and cluster-announce-ip'],
     [/ENOTFOUND|EAI_AGAIN/, 'see connection.host'],
     [/ETIMEDOUT/, 'see options.connect_timeout'],
 ];

@@ -22,15 +22,14 @@ suite('A Cluster primary that has forgotten its Cluster', () => {
         for (let check = 0; check < 20; check++) await assertRejects(lock.checkHealth(null), 'CONNECTION_FAILED');
 
         await waitFor(async () => (await survivor.client.get(KEY).catch(String))?.endsWith(' :0'));
-        const newcomer = createLock({
-            ...survivor.settings,
-            'options.topology': 'cluster',
-            'options.connect_timeout': 500,
+        const settings = { ...survivor.settings, 'options.topology': 'cluster', 'options.connect_timeout': 500 };
+        // A client keeps the old address if it first asks a node that has not yet noticed.
+        await waitFor(async () => {
+            const newcomer = createLock(settings);
+            // Opening fails too if its probe belongs to the same primary.
+            const request = newcomer.open(null).then(() => newcomer.tryAcquire(null, KEY));
+            const { message } = await assertRejects(request, 'CONNECTION_FAILED');
+            return message.includes('whose address the others have lost');
         });
-        // Opening fails too if its probe belongs to the same primary.
-        const requestKey = (): Promise<unknown> => newcomer.open(null).then(() => newcomer.tryAcquire(null, KEY));
-        await waitFor(async () =>
-            (await assertRejects(requestKey(), 'CONNECTION_FAILED')).message.includes('unknown-cluster-node'),
-        );
     });
 });

@@ -39,8 +39,8 @@ const READONLY_BURST_MS = 20;
 const MAX_REDIRECTIONS = 4;
 const TRYAGAIN_DELAY_MS = 20;
 
-/** The top-level domain is reserved, and never resolves (RFC 6761). */
-const UNKNOWN_NODE = { host: 'unknown-cluster-node.invalid.', port: 6379 };
+/** TCP refuses the broadcast address at once. A reserved host name would cost a DNS lookup for every retry. */
+const UNKNOWN_NODE = { host: '255.255.255.255', port: 6379 };
 
 /**
  * Creates the driver for a standalone server, a Redlock node, a group of Sentinels or a Cluster.
