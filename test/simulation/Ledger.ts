@@ -118,8 +118,10 @@ export class Ledger implements ServerObserver {
         for (const key of tenures.keys()) {
             const restored = this.#readHolders(server, key);
             for (const tenure of this.currentTenures(server, key)) {
-                tenure.wasLost ||= (restored.get(tenure.holderId) ?? 0) < tenure.endsAt;
-                restored.delete(tenure.holderId);
+                const restoredExpiry = restored.get(tenure.holderId) ?? 0;
+                tenure.wasLost ||= restoredExpiry < tenure.endsAt;
+                // A release that retains the lock only shortens it, and that can be undone too.
+                if (!tenure.wasReleased || restoredExpiry <= tenure.endsAt) restored.delete(tenure.holderId);
             }
             // Old data brings back holders and waiters whose releases have already been confirmed.
             const waiters = server.redis.call('zrange', scriptKeysFor(key)[1], '0', '-1') as string[];
