@@ -3,7 +3,7 @@ import { ConfigParams } from 'pip-services4-components-node';
 import type { IContext, IReferences } from 'pip-services4-components-node';
 import { ConnectionResolver, CredentialResolver } from 'pip-services4-config-node';
 import { badOption, lookupError, noConnectionError, noCredentialError } from '../errors';
-import { waitAtMost } from '../time';
+import { waitAtMost } from '../util/time';
 import { readEndpoint } from './Endpoint';
 import type { Endpoint } from './Endpoint';
 import { namesInSection, readText } from './settings';

@@ -1,6 +1,6 @@
 import type { Settings } from '../config/settings';
 import { serverError } from '../errors';
-import { monotonicNow, sleep, yieldToEventLoop } from '../time';
+import { monotonicNow, sleep, yieldToEventLoop } from '../util/time';
 import { classifyFailure, failureKind, isReplyError } from './failures';
 import type { Driver, Primary } from './ioredis/Driver';
 

@@ -1,4 +1,4 @@
-import { CLOCK_DRIFT_FACTOR, monotonicNow, wallClockNow } from '../time';
+import { CLOCK_DRIFT_FACTOR, monotonicNow, wallClockNow } from '../util/time';
 
 /** Covers the rounding of expiry times in Redis, which has millisecond resolution. */
 const EXPIRY_MARGIN_MS = 2;

@@ -1,4 +1,4 @@
-import { monotonicNow, startTimer, stopTimer, timeUntil } from '../time';
+import { monotonicNow, startTimer, stopTimer, timeUntil } from '../util/time';
 import { Deadline } from './Deadline';
 import type { Instant } from './Deadline';
 

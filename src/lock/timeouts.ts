@@ -4,8 +4,8 @@ import type { TimeoutHolder } from '../errors';
 import type { AcquireRequest } from '../lease/AcquireRequest';
 import type { ContendedKey } from '../lease/Grant';
 import { parseHolderId } from '../store/holderId';
-import type { Telemetry } from '../Telemetry';
-import { wallClockNow } from '../time';
+import type { Telemetry } from '../observability/Telemetry';
+import { wallClockNow } from '../util/time';
 
 /** Logs who held the lock, because the error does not say so. */
 export function logTimeout(telemetry: Telemetry, { context }: AcquireRequest, { key, holderId }: ContendedKey): void {

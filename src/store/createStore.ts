@@ -2,7 +2,7 @@ import type { ConnectionFactory } from '../connect/ConnectionFactory';
 import type { RedisConnection } from '../connect/RedisConnection';
 import type { LockContext } from '../context';
 import type { LockStore } from './LockStore';
-import { RedisStore } from './RedisStore';
+import { RedisStore } from './redis/RedisStore';
 import { REDLOCK_NODE_POLICY, RedlockStore } from './redlock/RedlockStore';
 
 /** Creates the store for the configured topology. It is not connected yet. */

@@ -20,7 +20,7 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { unescape } from 'node:querystring';
-import { monotonicNow, wallClockNow } from '../time';
+import { monotonicNow, wallClockNow } from '../util/time';
 
 /** What a holder id says about an acquisition. */
 export interface HolderAttributes {

@@ -2,7 +2,7 @@
 import { assert } from 'chai';
 import { isTransientError } from '../../src';
 import type { RedisLock } from '../../src';
-import { ACQUIRE, TRANSFER } from '../../src/store/scripts';
+import { ACQUIRE, TRANSFER } from '../../src/store/redis/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';

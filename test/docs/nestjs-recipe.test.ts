@@ -1,7 +1,7 @@
 /** Runs the NestJS recipe as printed, with stand-ins for Nest and RxJS. package.test.ts tests its shutdown helper. */
 import { assert } from 'chai';
 import { isLockError } from '../../src';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { openLock } from '../support/locks';
 import { recipeWith, runRecipe } from './runRecipe';

@@ -186,7 +186,7 @@ suite('Packed package', () => {
             paths.filter((path) => !PUBLISHED_FILE.test(path)),
             [],
         );
-        assert.includeMembers(paths, ['obj/src/index.d.ts', 'obj/src/store/MemoryStore.d.ts', 'docs/api.md']);
+        assert.includeMembers(paths, ['obj/src/index.d.ts', 'obj/src/store/memory/MemoryStore.d.ts', 'docs/api.md']);
         assert.isBelow(project.tarball.unpackedSize, MAX_UNPACKED_BYTES);
     });
 

@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { assert } from 'chai';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { openObservedLock, TelemetryRecorder } from '../support/telemetry';
 import { read, ROOT, rowsOf } from './pages';
 

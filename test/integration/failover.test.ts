@@ -1,6 +1,6 @@
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
-import { ACQUIRE } from '../../src/store/scripts';
+import { ACQUIRE } from '../../src/store/redis/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';

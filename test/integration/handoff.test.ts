@@ -1,8 +1,8 @@
 import { assert } from 'chai';
 import type { AcquireOptions, Lease, RedisLock } from '../../src';
-import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { POLL_INTERVAL_MS } from '../../src/store/LockStore';
-import { ACQUIRE, RELEASE } from '../../src/store/scripts';
+import { ACQUIRE, RELEASE } from '../../src/store/redis/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { collectGarbage } from '../support/heap';
 import { afterTest } from '../support/hooks';

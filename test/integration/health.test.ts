@@ -1,7 +1,7 @@
 import { assert } from 'chai';
 import { Descriptor, References } from 'pip-services4-components-node';
 import type { RedisLock } from '../../src';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { connectionSettings, createLock, openLock } from '../support/locks';

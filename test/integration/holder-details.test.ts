@@ -3,7 +3,7 @@ import { inspect } from 'node:util';
 import { assert } from 'chai';
 import { Context } from 'pip-services4-components-node';
 import type { LockHolder, RedisLock } from '../../src';
-import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { assertRejects } from '../support/assertRejects';
 import { waitForWaiters } from '../support/lockState';
 import { openLock } from '../support/locks';

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { assert } from 'chai';
 import type { Lease, RedisLock } from '../../src';
-import { ACQUIRE } from '../../src/store/scripts';
+import { ACQUIRE } from '../../src/store/redis/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { LockProcess } from '../support/LockProcess';
 import { openLock } from '../support/locks';

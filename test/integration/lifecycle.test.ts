@@ -6,7 +6,7 @@ import { assert } from 'chai';
 import { Descriptor, References } from 'pip-services4-components-node';
 import { isLockError } from '../../src';
 import type { Lease, RedisLock } from '../../src';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { blockEventLoop, Gate } from '../support/eventLoop';
 import { createLock, openLock, toConfig } from '../support/locks';
@@ -529,7 +529,7 @@ suite('Lifecycle', () => {
             const script = `
                 const { ConfigParams } = require('pip-services4-components-node');
                 const { RedisLock } = require('${join(__dirname, '../../src')}');
-                const { MemoryStore } = require('${join(__dirname, '../../src/store/MemoryStore')}');
+                const { MemoryStore } = require('${join(__dirname, '../../src/store/memory/MemoryStore')}');
                 const lock = new RedisLock(${store});
                 lock.configure(ConfigParams.fromTuples('connection.port', ${redis.port}));
                 lock.open(null).then(async () => {

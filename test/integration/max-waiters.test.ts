@@ -1,6 +1,6 @@
 import { assert } from 'chai';
 import type { AcquireOptions, RedisLock } from '../../src';
-import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { assertRejects } from '../support/assertRejects';
 import { createLock, openLock } from '../support/locks';
 import { waitForWaiters } from '../support/lockState';

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
 import { FencingBarrier } from '../../src/store/redlock/FencingBarrier';
-import { ACQUIRE, INSPECT, RELEASE, TRANSFER } from '../../src/store/scripts';
+import { ACQUIRE, INSPECT, RELEASE, TRANSFER } from '../../src/store/redis/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { connectionSettings, openLock } from '../support/locks';

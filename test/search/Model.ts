@@ -1,5 +1,5 @@
 import { NEW_TICKET, POLL_INTERVAL_MS, PRIORITY_TICKET } from '../../src/store/LockStore';
-import { SWEEP_INTERVAL_MS } from '../../src/store/scripts';
+import { SWEEP_INTERVAL_MS } from '../../src/store/redis/scripts';
 import { isSuccess, refusalOf } from './postconditions';
 import { createIdentity } from './requests';
 import type { Request } from './requests';

@@ -1,4 +1,12 @@
-import { ACQUIRE, CHANNEL_PREFIX, INSPECT, RELEASE, RENEW, RENEW_ACQUIRED, TRANSFER } from '../../src/store/scripts';
+import {
+    ACQUIRE,
+    CHANNEL_PREFIX,
+    INSPECT,
+    RELEASE,
+    RENEW,
+    RENEW_ACQUIRED,
+    TRANSFER,
+} from '../../src/store/redis/scripts';
 import { FakeRedis } from '../simulation/FakeRedis';
 import type { Reply } from '../simulation/lua';
 import { MemoizedScript } from './MemoizedScript';

@@ -1,5 +1,5 @@
-import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
-import { SHARED_VALUE, SWEEP_INTERVAL_MS } from '../../src/store/scripts';
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
+import { SHARED_VALUE, SWEEP_INTERVAL_MS } from '../../src/store/redis/scripts';
 import type { Snapshot } from '../simulation/FakeRedis';
 
 /** The clock stands still, and time passes by moving every deadline closer. So equal situations have equal data. */

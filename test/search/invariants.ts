@@ -1,4 +1,4 @@
-import { RETAINED_MARK } from '../../src/store/scripts';
+import { RETAINED_MARK } from '../../src/store/redis/scripts';
 import { ACQUIRED_KEY } from './ServerState';
 import { hasValidLease } from './World';
 import type { Caller, World } from './World';

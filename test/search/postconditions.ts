@@ -1,6 +1,6 @@
 import { NEW_TICKET, QUEUE_TTL_MS, RESERVATION_TTL_MS } from '../../src/store/LockStore';
-import { RETAINED_MARK, SHARED_VALUE, STANDBY_TTL_MS, SWEEP_INTERVAL_MS } from '../../src/store/scripts';
-import type { ContendedReply, InspectReply } from '../../src/store/scripts';
+import { RETAINED_MARK, SHARED_VALUE, STANDBY_TTL_MS, SWEEP_INTERVAL_MS } from '../../src/store/redis/scripts';
+import type { ContendedReply, InspectReply } from '../../src/store/redis/scripts';
 import type { Reply } from '../simulation/lua';
 import { identityOf } from './requests';
 import type { Request, ScriptName } from './requests';

@@ -1,6 +1,6 @@
 import { assert } from 'chai';
-import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
-import { ACQUIRE, CHANNEL_PREFIX, INSPECT, RELEASE, RENEW, TRANSFER } from '../../src/store/scripts';
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
+import { ACQUIRE, CHANNEL_PREFIX, INSPECT, RELEASE, RENEW, TRANSFER } from '../../src/store/redis/scripts';
 import { RedisServer } from '../support/RedisServer';
 import { Random } from '../support/Random';
 import { FakeRedis } from './FakeRedis';

@@ -1,6 +1,6 @@
 import { isLockError } from '../../src/index';
 import type { Lease } from '../../src/index';
-import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { Ledger } from './Ledger';
 import { ProgressChecker } from './ProgressChecker';
 import { ReportChecker } from './ReportChecker';

@@ -1,5 +1,5 @@
-import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
-import { SHARED_VALUE } from '../../src/store/scripts';
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
+import { SHARED_VALUE } from '../../src/store/redis/scripts';
 import type { FakeServer, ScriptCall, ServerObserver } from './FakeServer';
 import type { Machine, VirtualTime } from './VirtualTime';
 

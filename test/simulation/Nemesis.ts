@@ -1,7 +1,7 @@
 import type { RedisLock } from '../../src/index';
-import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { parseHolderId } from '../../src/store/holderId';
-import { CHANNEL_PREFIX } from '../../src/store/scripts';
+import { CHANNEL_PREFIX } from '../../src/store/redis/scripts';
 import { KEYS } from './Caller';
 import type { Snapshot } from './FakeRedis';
 import type { FakeServer, ScriptCall } from './FakeServer';

@@ -1,5 +1,5 @@
 import type { Lease } from '../../src/index';
-import { scriptKeysFor } from '../../src/store/auxiliaryKeys';
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { parseHolderId } from '../../src/store/holderId';
 import type { FakeServer } from './FakeServer';
 import type { Ledger, Tenure } from './Ledger';

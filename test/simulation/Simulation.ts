@@ -1,6 +1,6 @@
 import { ConfigParams } from 'pip-services4-components-node';
 import { RedisLock } from '../../src/index';
-import * as scripts from '../../src/store/scripts';
+import * as scripts from '../../src/store/redis/scripts';
 import { Caller } from './Caller';
 import { InvariantChecker } from './InvariantChecker';
 import { Nemesis } from './Nemesis';

@@ -1,4 +1,4 @@
-import * as time from '../../src/time';
+import * as time from '../../src/util/time';
 import { afterTest } from './hooks';
 
 /** The unstubbed clocks and timers. */

@@ -1,5 +1,5 @@
 import { assert } from 'chai';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { RedlockStore } from '../../src/store/redlock/RedlockStore';
 
 suite('acquiredAt', () => {

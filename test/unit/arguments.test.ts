@@ -1,7 +1,7 @@
 import { inspect } from 'node:util';
 import { assert } from 'chai';
 import type { AcquireOptions, Lease, LockContext, RedisLock } from '../../src';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { createLock, openLock } from '../support/locks';
 import { holderIds, isLocked } from '../support/lockState';

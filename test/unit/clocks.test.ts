@@ -1,6 +1,6 @@
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { openLock } from '../support/locks';
 import { realTime, stubTime } from '../support/stubTime';

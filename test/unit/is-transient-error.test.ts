@@ -7,7 +7,7 @@ import {
 } from 'pip-services4-commons-node';
 import { Descriptor, References } from 'pip-services4-components-node';
 import { isLockError, isTransientError } from '../../src';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { createLock, openLock } from '../support/locks';
 import { outageError } from '../support/outageError';

@@ -1,7 +1,7 @@
 import { assert } from 'chai';
 import type { IReferences } from 'pip-services4-components-node';
 import type { LockConfig, LockEvent, LockListener, PlainLogger, RedisLock } from '../../src';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { createLock, openLock } from '../support/locks';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { assert } from 'chai';
 import { isTransientError } from '../../src';
 import type { Lease } from '../../src';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { lockContract } from '../contract/lockContract';
 import { assertRejects } from '../support/assertRejects';
 import { createLock, openLock } from '../support/locks';
@@ -140,7 +140,7 @@ suite('MemoryStore', () => {
 
     test('uses real time if fake timers were installed before the import', () => {
         const script = `${INSTALL_FAKE_TIMERS}
-            const { MemoryStore } = require('${join(__dirname, '../../src/store/MemoryStore')}');
+            const { MemoryStore } = require('${join(__dirname, '../../src/store/memory/MemoryStore')}');
             const { RedisLock } = require('${join(__dirname, '../../src')}');
             const lock = new RedisLock(new MemoryStore());
             lock.open(null).then(async () => {
@@ -154,7 +154,7 @@ suite('MemoryStore', () => {
 
     test('works with the global timers of jsdom', () => {
         const script = `${INSTALL_JSDOM_TIMERS}
-            const { MemoryStore } = require('${join(__dirname, '../../src/store/MemoryStore')}');
+            const { MemoryStore } = require('${join(__dirname, '../../src/store/memory/MemoryStore')}');
             const { RedisLock } = require('${join(__dirname, '../../src')}');
             const lock = new RedisLock(new MemoryStore());
             lock.open(null).then(async () => {

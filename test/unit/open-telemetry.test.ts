@@ -7,8 +7,8 @@ import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '
 import type { ReadableSpan } from '@opentelemetry/sdk-trace-base';
 import type { RedisLock } from '../../src';
 import { openTelemetry } from '../../src/observability/openTelemetry';
-import { MemoryStore } from '../../src/store/MemoryStore';
-import { monotonicNow, yieldToEventLoop } from '../../src/time';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
+import { monotonicNow, yieldToEventLoop } from '../../src/util/time';
 import { read } from '../docs/pages';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';

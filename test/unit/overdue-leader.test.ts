@@ -1,6 +1,6 @@
 import { assert } from 'chai';
 import type { CampaignOptions, Election, Lease, RedisLock } from '../../src';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { openObservedLock, TelemetryRecorder } from '../support/telemetry';

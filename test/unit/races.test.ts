@@ -1,7 +1,7 @@
 import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import type { Lease, RedisLock } from '../../src';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { Gate, runMicrotasks } from '../support/eventLoop';
 import { openLock } from '../support/locks';

@@ -2,7 +2,7 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
 import { badOption } from '../../src/errors';
 import { forcedRelease, NEW_TICKET } from '../../src/store/LockStore';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { RedlockStore } from '../../src/store/redlock/RedlockStore';
 import { assertRejects } from '../support/assertRejects';
 import { outageError } from '../support/outageError';

@@ -1,9 +1,9 @@
 import { assert } from 'chai';
 import { NEW_TICKET, QUEUE_TTL_MS } from '../../src/store/LockStore';
 import type { Release } from '../../src/store/LockStore';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { RedlockStore } from '../../src/store/redlock/RedlockStore';
-import { monotonicNow } from '../../src/time';
+import { monotonicNow } from '../../src/util/time';
 
 const TTL_MS = 3_600_000;
 

@@ -2,7 +2,7 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
 import type { AcquireOptions, Lease, RedisLock } from '../../src';
 import type { LeaseHandle } from '../../src/lease/LeaseHandle';
-import { MemoryStore } from '../../src/store/MemoryStore';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
 import { Gate } from '../support/eventLoop';
 import { openLock } from '../support/locks';

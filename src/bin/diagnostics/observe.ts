@@ -4,8 +4,8 @@ import type { Settings } from '../../config/settings';
 import { validateKey } from '../../keys';
 import type { RedisLock } from '../../lock/RedisLock';
 import { createClientId } from '../../store/holderId';
-import { RedisStore } from '../../store/RedisStore';
-import { monotonicNow, sleep } from '../../time';
+import { RedisStore } from '../../store/redis/RedisStore';
+import { monotonicNow, sleep } from '../../util/time';
 import { createConnectionFactory, IGNORE_EVENTS, withLockClient } from '../target';
 import type { Target } from '../target';
 

@@ -1,7 +1,7 @@
 import { formatAddress } from '../../config/Endpoint';
 import type { LockError } from '../../errors';
-import { Backoff } from '../../retry';
-import { startTimer, stopTimer } from '../../time';
+import { Backoff } from '../../util/retry';
+import { startTimer, stopTimer } from '../../util/time';
 import type { Script } from '../Script';
 import { checkClusterNode, clusterAddressOf, observeClient } from './clientEvents';
 import type { ClientEvents } from './clientEvents';

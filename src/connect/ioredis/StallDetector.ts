@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { startTimer, stopTimer } from '../../time';
+import { startTimer, stopTimer } from '../../util/time';
 import { stallError } from '../failures';
 import type { NodeClient } from './RedisClient';
 

@@ -1,5 +1,5 @@
-import { Backoff } from '../../retry';
-import { startTimer, stopTimer, waitAtMost } from '../../time';
+import { Backoff } from '../../util/retry';
+import { startTimer, stopTimer, waitAtMost } from '../../util/time';
 import { classifyFailure } from '../failures';
 import { ignoreRepeatedSocketErrors } from './clientEvents';
 import { isClusterClient } from './RedisClient';

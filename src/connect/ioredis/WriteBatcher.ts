@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { yieldToEventLoop } from '../../time';
+import { yieldToEventLoop } from '../../util/time';
 import type { NodeClient } from './RedisClient';
 
 /** Batching starts when this many commands await a reply. Below that, it would only leave the server idle. */

@@ -1,6 +1,6 @@
 /* Which primary of a Cluster serves which keys. */
 import { Command } from 'ioredis';
-import { waitAtMost } from '../../time';
+import { waitAtMost } from '../../util/time';
 import type { ClusterClient } from './RedisClient';
 
 /** Identifies the primary of each hash slot. */

@@ -1,4 +1,4 @@
-import { monotonicNow, sleep, yieldToEventLoop } from '../../time';
+import { monotonicNow, sleep, yieldToEventLoop } from '../../util/time';
 
 /**
  * Delays a release until the next grant is certain to get a greater fencing token.

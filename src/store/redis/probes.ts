@@ -1,8 +1,8 @@
 /* The checks with which `open` verifies that a server can run the lock as configured. They write no data. */
-import { isKeyForbidden, isUnexplainedDisconnect } from '../connect/failures';
-import type { RedisConnection } from '../connect/RedisConnection';
-import type { Settings } from '../config/settings';
-import { badOption, isLockError, isTransientError } from '../errors';
+import { isKeyForbidden, isUnexplainedDisconnect } from '../../connect/failures';
+import type { RedisConnection } from '../../connect/RedisConnection';
+import type { Settings } from '../../config/settings';
+import { badOption, isLockError, isTransientError } from '../../errors';
 import { scriptKeysFor } from './auxiliaryKeys';
 import { RELEASE, TRANSFER } from './scripts';
 

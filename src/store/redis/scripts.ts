@@ -35,10 +35,10 @@
  *   nonce and TTL of its standby. A client that has let a reservation expire gets no other before it polls.
  * - Every other waiter keeps its ticket, unless it is dead, is evicted and notified, or is swept.
  */
-import { defineScript } from '../connect/Script';
-import { RESERVED_MARKER } from '../keys';
-import { MAX_HOLDER_ID_BYTES } from './holderId';
-import { MAX_LISTED_WAITERS, NEW_TICKET, QUEUE_TTL_MS, RESERVATION_TTL_MS } from './LockStore';
+import { defineScript } from '../../connect/Script';
+import { RESERVED_MARKER } from '../../keys';
+import { MAX_HOLDER_ID_BYTES } from '../holderId';
+import { MAX_LISTED_WAITERS, NEW_TICKET, QUEUE_TTL_MS, RESERVATION_TTL_MS } from '../LockStore';
 
 /** The value of the lock key while it has shared holders. */
 export const SHARED_VALUE = `${RESERVED_MARKER}:shared`;

@@ -3,9 +3,9 @@ import type { Session } from '../session/Session';
 import { parseHolderId } from '../store/holderId';
 import { NEW_TICKET } from '../store/LockStore';
 import type { Contended, LockStore } from '../store/LockStore';
-import type { AcquireRequest } from './AcquireRequest';
+import type { AcquireRequest } from '../lease/AcquireRequest';
 import type { AcquireResult } from './Acquisition';
-import { Grant } from './Grant';
+import { Grant } from '../lease/Grant';
 import { isAdmitted } from './reentrancy';
 
 const NOT_TRANSFERRED: Contended = { status: 'contended', ticket: NEW_TICKET, retryIn: 0, holderId: undefined };

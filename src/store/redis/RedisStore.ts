@@ -1,17 +1,17 @@
 import { randomUUID } from 'node:crypto';
-import { isKeyForbidden, isKeyUnreadable } from '../connect/failures';
-import type { Primary, RedisConnection } from '../connect/RedisConnection';
-import type { Settings } from '../config/settings';
-import { badArgument } from '../errors';
-import { RESERVED_MARKER } from '../keys';
-import { timeUntil } from '../time';
+import { isKeyForbidden, isKeyUnreadable } from '../../connect/failures';
+import type { Primary, RedisConnection } from '../../connect/RedisConnection';
+import type { Settings } from '../../config/settings';
+import { badArgument } from '../../errors';
+import { RESERVED_MARKER } from '../../keys';
+import { timeUntil } from '../../util/time';
 import { hasHashTag, hasStrayBraces, scriptKeysFor } from './auxiliaryKeys';
 import type { ScriptKeys } from './auxiliaryKeys';
-import { escapeGlob } from './glob';
+import { escapeGlob } from '../glob';
 import { GracePeriod } from './GracePeriod';
-import { MAX_HOLDER_ID_BYTES, parseHolderId, permitsOf } from './holderId';
-import { POLL_INTERVAL_MS } from './LockStore';
-import type { AcquireReply, Contended, LockStore, Release, StoredLock, StoreListener } from './LockStore';
+import { MAX_HOLDER_ID_BYTES, parseHolderId, permitsOf } from '../holderId';
+import { POLL_INTERVAL_MS } from '../LockStore';
+import type { AcquireReply, Contended, LockStore, Release, StoredLock, StoreListener } from '../LockStore';
 import { probeOptions, probeScripts } from './probes';
 import { ReleaseQueue } from './ReleaseQueue';
 import {

@@ -1,10 +1,10 @@
-import { serverError } from '../errors';
-import { validateKey } from '../keys';
-import { monotonicNow, timeUntil, wallClockNow, yieldToEventLoop } from '../time';
-import { globToRegExp } from './glob';
-import { permitsOf } from './holderId';
-import { MAX_LISTED_WAITERS, NEW_TICKET, RESERVATION_TTL_MS } from './LockStore';
-import type { AcquireReply, Release, StoredLock, StoreListener } from './LockStore';
+import { serverError } from '../../errors';
+import { validateKey } from '../../keys';
+import { monotonicNow, timeUntil, wallClockNow, yieldToEventLoop } from '../../util/time';
+import { globToRegExp } from '../glob';
+import { permitsOf } from '../holderId';
+import { MAX_LISTED_WAITERS, NEW_TICKET, RESERVATION_TTL_MS } from '../LockStore';
+import type { AcquireReply, Release, StoredLock, StoreListener } from '../LockStore';
 
 /** Unused keys are removed whenever the number of keys has doubled, but not below this number. */
 const MIN_SWEEP_THRESHOLD = 1000;

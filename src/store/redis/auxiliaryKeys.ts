@@ -1,4 +1,4 @@
-import { RESERVED_MARKER } from '../keys';
+import { RESERVED_MARKER } from '../../keys';
 
 /** The Redis keys of one lock, in the order in which the scripts expect them. */
 export type ScriptKeys = readonly [

@@ -1,11 +1,11 @@
-import { isTransientError, outageOf } from '../errors';
-import { ListTable } from '../LinkedList';
-import type { ListNode } from '../LinkedList';
-import { RETRY_BATCH_SIZE, RetryScheduler } from '../retry';
-import type { Retry } from '../retry';
-import { monotonicNow } from '../time';
-import { sequenceOf } from './holderId';
-import type { Release } from './LockStore';
+import { isTransientError, outageOf } from '../../errors';
+import { ListTable } from '../../util/LinkedList';
+import type { ListNode } from '../../util/LinkedList';
+import { RETRY_BATCH_SIZE, RetryScheduler } from '../../util/retry';
+import type { Retry } from '../../util/retry';
+import { monotonicNow } from '../../util/time';
+import { sequenceOf } from '../holderId';
+import type { Release } from '../LockStore';
 
 /** Enough for the releases within a typical replication lag. */
 const RECENT_RELEASE_COUNT = 1000;

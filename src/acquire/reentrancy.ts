@@ -13,9 +13,9 @@ import { isContextObject } from '../context';
 import type { LockContext } from '../context';
 import { badArgument, formatKeys } from '../errors';
 import type { Session } from '../session/Session';
-import type { AcquireRequest } from './AcquireRequest';
-import type { Grant } from './Grant';
-import { LeaseHandle } from './LeaseHandle';
+import type { AcquireRequest } from '../lease/AcquireRequest';
+import type { Grant } from '../lease/Grant';
+import { LeaseHandle } from '../lease/LeaseHandle';
 
 /**
  * Extending a multi-key lock renews all of its keys, so re-entering it once per key would be quadratic. A nested call

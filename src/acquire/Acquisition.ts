@@ -13,13 +13,13 @@ import type { Waiter } from '../session/Waiter';
 import { parseHolderId } from '../store/holderId';
 import { NEW_TICKET, PRIORITY_TICKET } from '../store/LockStore';
 import type { LockStore } from '../store/LockStore';
-import { MAX_TIMER_DELAY_MS, monotonicNow, startTimer, stopTimer, timeUntil, waitAtMost } from '../time';
-import type { AcquireRequest } from './AcquireRequest';
-import { Grant } from './Grant';
-import type { ContendedKey } from './Grant';
-import type { LeaseHandle } from './LeaseHandle';
+import { MAX_TIMER_DELAY_MS, monotonicNow, startTimer, stopTimer, timeUntil, waitAtMost } from '../util/time';
+import type { AcquireRequest } from '../lease/AcquireRequest';
+import { Grant } from '../lease/Grant';
+import type { ContendedKey } from '../lease/Grant';
+import type { LeaseHandle } from '../lease/LeaseHandle';
 import { isAdmitted } from './reentrancy';
-import { onAbort } from './signals';
+import { onAbort } from '../lease/signals';
 
 /** A waiter polls rather than wait longer for the subscription, whose server may be slow or unresponsive. */
 const MAX_SUBSCRIBE_WAIT_MS = 1000;

@@ -1,6 +1,6 @@
-import type { Settings } from '../config/settings';
-import { serverError } from '../errors';
-import { monotonicNow } from '../time';
+import type { Settings } from '../../config/settings';
+import { serverError } from '../../errors';
+import { monotonicNow } from '../../util/time';
 import type { StorePolicy } from './StorePolicy';
 
 /** Long enough for auto-renewing holders to reconnect after a restart and learn that their locks are gone. */

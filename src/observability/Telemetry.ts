@@ -1,10 +1,10 @@
 import { format } from 'node:util';
 import type { IReferences } from 'pip-services4-components-node';
-import type { LockContext } from './context';
-import { badArgument, formatKeys, isLockError, isQueueFullError, reasonOf } from './errors';
-import type { LockKeys } from './keys';
-import { callEach } from './observability/callEach';
-import { COUNTERS, GAUGES } from './observability/LockEvent';
+import type { LockContext } from '../context';
+import { badArgument, formatKeys, isLockError, isQueueFullError, reasonOf } from '../errors';
+import type { LockKeys } from '../keys';
+import { callEach } from './callEach';
+import { COUNTERS, GAUGES } from './LockEvent';
 import type {
     CounterName,
     GaugeEvent,
@@ -14,11 +14,11 @@ import type {
     LockOperation,
     LogEvent,
     Outcome,
-} from './observability/LockEvent';
-import { loggerListener } from './observability/PlainLogger';
-import type { PlainLogger } from './observability/PlainLogger';
-import { ToolkitListener } from './observability/ToolkitListener';
-import { monotonicNow, startTimer } from './time';
+} from './LockEvent';
+import { loggerListener } from './PlainLogger';
+import type { PlainLogger } from './PlainLogger';
+import { ToolkitListener } from './ToolkitListener';
+import { monotonicNow, startTimer } from '../util/time';
 
 /** The toolkit's counters cannot ask for a value, so `lease.oldest_age` is published this often while it grows. */
 const AGE_INTERVAL_MS = 1000;

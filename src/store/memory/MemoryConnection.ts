@@ -1,6 +1,6 @@
-import { monotonicNow } from '../time';
-import { escapeGlob } from './glob';
-import type { AcquireReply, LockStore, Release, StoredLock, StoreListener } from './LockStore';
+import { monotonicNow } from '../../util/time';
+import { escapeGlob } from '../glob';
+import type { AcquireReply, LockStore, Release, StoredLock, StoreListener } from '../LockStore';
 import type { MemoryStore } from './MemoryStore';
 
 /** One session's access to a {@link MemoryStore}. It applies `options.key_prefix`, and fails during an outage. */
