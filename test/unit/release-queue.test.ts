@@ -1,4 +1,4 @@
-/* The interleavings that a real server produces too rarely. integration/undelivered-releases has the outages. */
+/* The interleavings that a real server produces too rarely. integration/faults/undelivered-releases has the outages. */
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
 import { ConfigParams } from 'pip-services4-components-node';

@@ -1,0 +1,192 @@
+import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { createServer } from 'node:tls';
+import { assert } from 'chai';
+import { Redis } from 'ioredis';
+import { assertAbandonedRequestIsDiscarded, openConnection } from '../../support/connections';
+import { afterTest } from '../../support/hooks';
+import { openLock } from '../../support/locks';
+import type { Settings } from '../../support/locks';
+import { recordClients } from '../../support/recordClients';
+import { RedisServer } from '../../support/RedisServer';
+import { assertRejects } from '../../support/assertRejects';
+import { waitFor } from '../../support/waitFor';
+
+/** A server's TLS port is this much higher than its plain port. */
+const TLS_PORT_OFFSET = 10_000;
+
+suite('TLS', () => {
+    const directory = mkdtempSync(join(tmpdir(), 'redis-lock-tls-'));
+    const servers: RedisServer[] = [];
+    /** A standalone server, and the client certificate that all servers require. */
+    let settings: Settings;
+    let sentinelSettings: Settings;
+    let clusterSettings: Settings;
+
+    /** Writes a self-signed certificate that has DNS names but no IP address, as those of managed services do. */
+    function createCertificate(name: string): [certificateFile: string, keyFile: string] {
+        const files = [join(directory, `${name}.crt`), join(directory, `${name}.key`)] as const;
+        const key = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-keyout', files[1]];
+        const names = ['-subj', `/CN=${name}`, '-addext', 'subjectAltName=DNS:localhost,DNS:redis.example'];
+        execFileSync('openssl', ['req', '-x509', '-days', '2', ...key, ...names, '-out', files[0]], { stdio: 'pipe' });
+        return [...files];
+    }
+
+    suiteSetup(async () => {
+        const [certificate, key] = createCertificate('server');
+        const files = `tls-cert-file ${certificate}\ntls-key-file ${key}\ntls-ca-cert-file ${certificate}`;
+        const start = async (config: string, ...args: string[]): Promise<Settings> => {
+            const withTls = (port: number): string => `tls-port ${port + TLS_PORT_OFFSET}\n${files}\n${config}`;
+            const server = await RedisServer.startForSuite(args, withTls);
+            servers.push(server);
+            return { 'connection.host': 'localhost', 'connection.port': server.port + TLS_PORT_OFFSET };
+        };
+        settings = {
+            ...(await start('')),
+            'options.tls.ca': certificate,
+            'options.tls.cert': certificate,
+            'options.tls.key': key,
+        };
+        sentinelSettings = {
+            ...(await start(`sentinel monitor locks 127.0.0.1 ${settings['connection.port']} 1`, '--sentinel')),
+            'options.topology': 'sentinel',
+            'options.sentinel_name': 'locks',
+        };
+        clusterSettings = {
+            ...(await start('cluster-enabled yes\ntls-cluster yes\ncluster-announce-ip 127.0.0.1')),
+            'options.topology': 'cluster',
+        };
+        await servers[2]?.client.cluster('ADDSLOTS', ...Array.from({ length: 16_384 }, (_, slot) => slot));
+    });
+
+    suiteTeardown(async () => {
+        await Promise.all(servers.map((server) => server.stop()));
+        rmSync(directory, { recursive: true });
+    });
+
+    const BY_ADDRESS = { 'connection.host': '127.0.0.1', 'options.tls.servername': 'redis.example' };
+
+    for (const [description, overrides] of [
+        ['PEM files', () => ({})],
+        ['PEM text', () => ({ 'options.tls.key': readFileSync(String(settings['options.tls.key']), 'utf8') })],
+        ['a valkeys URI', () => ({ 'connection.uri': `valkeys://localhost:${settings['connection.port']}` })],
+        ['a rediss URI', () => ({ 'connection.uri': `rediss://localhost:${settings['connection.port']}` })],
+        ['an explicit server name', () => BY_ADDRESS],
+        ['verification turned off', () => ({ 'options.tls.ca': null, 'options.tls.reject_unauthorized': false })],
+        ['a Sentinel that announces an IP address', () => sentinelSettings],
+        ['a Sentinel and an explicit server name', () => ({ ...sentinelSettings, ...BY_ADDRESS })],
+        ['a Cluster that announces IP addresses', () => clusterSettings],
+        ['a Cluster and an explicit server name', () => ({ ...clusterSettings, ...BY_ADDRESS })],
+    ] as const) {
+        test(`hands a lock to a waiter with ${description}`, async () => {
+            const lock = await openLock({ ...settings, ...overrides() });
+            const lease = await lock.acquire(null, 'key');
+            const nextLease = lock.acquire(null, 'key');
+            await waitFor(async () => {
+                const channels = await Promise.all(
+                    servers.map(({ client }) => client.pubsub('CHANNELS').catch(String)),
+                );
+                return channels.join().includes('redis-lock:');
+            });
+            await lease.release();
+            assert.isTrue(await (await nextLease).release());
+        });
+    }
+
+    for (const [description, settingsFor] of [
+        ['?tls=true', (port: number) => ({ 'connection.uri': `redis://:secret@localhost:${port}?tls=true` })],
+        ['?ssl=true', (port: number) => ({ 'connection.uri': `redis://:secret@localhost:${port}?ssl=true` })],
+        ['connection.tls', (port: number) => ({ 'connection.port': port, 'connection.tls': true })],
+        ['connection.ssl', (port: number) => ({ 'connection.port': port, 'connection.ssl': true })],
+        ['connection.protocol', (port: number) => ({ 'connection.port': port, 'connection.protocol': 'rediss' })],
+        ['a Cluster', (port: number) => ({ port, tls: true, 'options.topology': 'cluster' })],
+        [
+            'a Sentinel',
+            (port: number) => ({ port, tls: true, 'options.topology': 'sentinel', 'options.sentinel_name': 'locks' }),
+        ],
+    ] as const) {
+        test(`starts a handshake with the host name as SNI for ${description}`, async () => {
+            const serverNames = new Set<string>();
+            const server = createServer({
+                SNICallback: (name, callback) => {
+                    serverNames.add(name);
+                    callback(new Error('The test needs only the name'));
+                },
+            });
+            await once(server.listen(0, '127.0.0.1'), 'listening');
+            afterTest(() => server.close());
+            openLock(settingsFor((server.address() as AddressInfo).port)).catch(() => undefined);
+            await waitFor(() => [...serverNames].join(), 'localhost');
+        });
+    }
+
+    for (const [description, overrides, message] of [
+        ['an unknown CA', () => ({ 'options.tls.ca': createCertificate('other')[0] }), /certificate.*options\.tls/],
+        ['a wrong server name', () => ({ 'options.tls.servername': 'other.example' }), /certificate.*other\.example/],
+        [
+            'a Cluster certificate that does not match',
+            () => ({ ...clusterSettings, 'connection.host': '127.0.0.1' }),
+            /certificate.*options\.tls/,
+        ],
+        ['a missing client certificate', () => ({ 'options.tls.cert': null, 'options.tls.key': null }), /tls/i],
+        [
+            'a port without TLS',
+            () => ({ 'connection.port': servers[0]?.port ?? 0, 'options.connect_timeout': 500 }),
+            /TLS/,
+        ],
+    ] as const) {
+        test(`open explains ${description}`, async () => {
+            const error = await assertRejects(openLock({ ...settings, ...overrides() }), 'CONNECTION_FAILED');
+            assert.match(error.message, message);
+        });
+    }
+
+    test('a second error on a socket, as after a TLS alert, is not an uncaught exception', async () => {
+        const original = new Redis({ port: servers[0]?.port ?? 0, lazyConnect: true });
+        const clients = recordClients(original);
+        await openLock({}, original);
+        const client = clients[0] ?? assert.fail();
+        const { stream } = client;
+        stream.emit('error', new Error('tlsv13 alert certificate required'));
+        assert.doesNotThrow(() => stream.emit('error', new Error('read ECONNRESET')));
+    });
+
+    for (const [topology, overrides, serverIndex] of [
+        ['a standalone server', () => ({}), 0],
+        ['a Sentinel-managed primary', () => sentinelSettings, 0],
+        ['a Cluster', () => clusterSettings, 2],
+    ] as const) {
+        test(`a request to ${topology} that was given up never arrives`, async () => {
+            const { connection } = await openConnection({ ...settings, ...overrides() });
+            const server = servers[serverIndex] as RedisServer;
+            await assertAbandonedRequestIsDiscarded(connection, server, () => connection.close());
+        });
+    }
+
+    test('open fails and names the version of Node.js if that hides the TCP connection of a TLS socket', async () => {
+        const { client } = servers[0] as RedisServer;
+        await client.ping();
+        const tcpPrototype = Object.getPrototypeOf(Reflect.get(client.stream, '_handle')) as { reset: unknown };
+        const { reset } = tcpPrototype;
+        tcpPrototype.reset = undefined;
+        afterTest(() => (tcpPrototype.reset = reset));
+        const { message } = await assertRejects(openLock(settings), 'BAD_OPTION');
+        assert.include(message, `Node.js ${process.version} is not supported`);
+    });
+
+    test('open suggests TLS when a plain connection reaches a TLS port', async () => {
+        const plain = { 'connection.port': settings['connection.port'] ?? 0, 'options.connect_timeout': 500 };
+        assert.match((await assertRejects(openLock(plain), 'CONNECTION_FAILED')).message, /TLS/);
+    });
+
+    test('reconnects with renewed certificate files', async () => {
+        const lock = await openLock({ ...settings, ...sentinelSettings });
+        createCertificate('server');
+        for (const server of servers.slice(0, 2)) await server.restart();
+        await waitFor(() => lock.tryAcquireLock(null, 'key', 30_000).catch(() => false));
+    });
+});
