@@ -1,5 +1,5 @@
 /**
- * Options of `withLock`, `acquire` and `tryAcquire`. Durations are in milliseconds.
+ * Options of `withLock`, `tryWithLock`, `acquire` and `tryAcquire`. Durations are in milliseconds.
  *
  * An unknown or invalid option is rejected with `BAD_ARGUMENT`.
  */
@@ -15,7 +15,7 @@ export interface AcquireOptions {
     /**
      * How long to wait for a contended lock. `Infinity` waits indefinitely.
      *
-     * @defaultValue `ttl` + 10000, which outlasts a crashed holder; 0 for `tryAcquire`
+     * @defaultValue `ttl` + 10000, which outlasts a crashed holder; 0 for `tryAcquire` and `tryWithLock`
      */
     readonly timeout?: number | undefined;
 

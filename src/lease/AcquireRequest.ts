@@ -22,6 +22,7 @@ const LEASE_KINDS = {
     tryAcquire: 'manual',
     resume: 'manual',
     withLock: 'scoped',
+    tryWithLock: 'scoped',
     campaign: 'scoped',
     acquireLock: 'toolkit',
     tryAcquireLock: 'toolkit',
@@ -214,7 +215,8 @@ function resolveTimeout(timeout: number | undefined, method: AcquireMethod, ttl:
         if (timeout === undefined || timeout === Infinity) return Infinity;
         throw badArgument('timeout', 'is not supported by campaign, which waits indefinitely. Use signal or resign().');
     }
-    if (timeout === undefined) return method === 'tryAcquire' ? 0 : ttl + DEFAULT_TIMEOUT_MARGIN_MS;
+    const isTry = method === 'tryAcquire' || method === 'tryWithLock';
+    if (timeout === undefined) return isTry ? 0 : ttl + DEFAULT_TIMEOUT_MARGIN_MS;
     if (isDuration(timeout)) return timeout;
     throw invalid('timeout', 'a non-negative number of milliseconds, or Infinity', timeout);
 }

@@ -100,5 +100,11 @@ export interface Lease extends IContext, AsyncDisposable {
     [Symbol.asyncDispose](): Promise<void>;
 }
 
-/** The critical section of `withLock`. The lock is held until it returns or its promise settles. */
+/** The critical section of `withLock` and `tryWithLock`. The lock is held until it returns or its promise settles. */
 export type LockCallback<T> = (lease: Lease) => Promise<T> | T;
+
+/**
+ * The result of `tryWithLock`. If `acquired` is true, the callback has run, and `result` is what it returned. If it is
+ * false, another caller had the lock, and the callback has not run.
+ */
+export type TryWithLockResult<T> = { acquired: true; result: T } | { acquired: false };
