@@ -3,7 +3,7 @@
  *
  *     curl -X POST localhost:8080/orders/42    ships an order under its lock, and prints the spans
  *     curl localhost:8080/ready                503 while no lock can be granted
- *     curl localhost:8080/live                 503 only if a leader's callback hangs, which a restart cures
+ *     curl localhost:8080/live                 200 even during an outage of Redis, which a restart does not cure
  *     curl localhost:8080/metrics              the series that config/alerts.yml uses
  */
 import { once } from 'node:events';
@@ -67,11 +67,7 @@ const server = createServer((request, response) => {
             () => respond(200),
             () => respond(503),
         );
-    else if (request.url === '/live')
-        lock.checkHealth(null).then(
-            () => respond(200),
-            (error: unknown) => respond(isLockError(error, 'LEADER_OVERDUE') ? 503 : 200),
-        );
+    else if (request.url === '/live') respond(200);
     else if (request.url === '/metrics') prometheus.getMetricsRequestHandler(request, response);
     else respond(404);
 });

@@ -9,7 +9,7 @@ export type Cleanup = () => unknown;
  * outlast the term, and overlap with the next leader.
  *
  * The candidate waits for both, however long they take, and meanwhile renews a lock that it still has. One TTL after
- * the end of the term, it logs an error, and `checkHealth` fails with `LEADER_OVERDUE`.
+ * the end of the term, it logs an error, and {@link Election.isHealthy} becomes false.
  */
 export type ElectedCallback = (lease: Lease) => void | Cleanup | Promise<void | Cleanup>;
 
@@ -35,6 +35,18 @@ export type ElectedCallback = (lease: Lease) => void | Cleanup | Promise<void | 
 export interface Election {
     /** Whether this candidate is the leader now. This is a local check, like `lease.isHeld()`. */
     readonly isLeader: boolean;
+
+    /**
+     * False if this candidate is stuck, so that the process should be restarted. Use it for a liveness probe. It does
+     * not contact Redis, and it stays true for a follower, during an outage, and after a resignation.
+     *
+     * It is false in two cases:
+     *
+     * - The callback or its cleanup is still running one TTL after its term has ended. The property becomes true again
+     *   if they finish.
+     * - The election has failed permanently, so that {@link Election.done} rejects.
+     */
+    readonly isHealthy: boolean;
 
     /**
      * Resolves when the candidacy has ended: by `resign`, the `signal` option, closing the component, or the callback

@@ -1,7 +1,6 @@
 import { assert } from 'chai';
 import type { CampaignOptions, Election, Lease, RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
-import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { openObservedLock, TelemetryRecorder } from '../support/telemetry';
 import { waitFor } from '../support/waitFor';
@@ -12,6 +11,7 @@ const OVERDUE = /^error trace: The leader callback for "key" has outlasted its t
 suite('A leader callback that outlasts its term', () => {
     let recorder: TelemetryRecorder;
     let lock: RedisLock;
+    let election: Election;
     let terms: Lease[];
     let finish: () => void;
 
@@ -22,35 +22,42 @@ suite('A leader callback that outlasts its term', () => {
     });
 
     /** Resolves in the first term, whose callback or cleanup hangs until `finish`. */
-    async function lead(options: CampaignOptions = {}, hangsIn = 'callback'): Promise<[Election, Lease]> {
+    async function lead(options: CampaignOptions = {}, hangsIn = 'callback'): Promise<Lease> {
         const finished = new Promise<void>((resolve) => (finish = resolve));
         afterTest(finish);
-        const election = lock.campaign('trace', 'key', { ttl: TTL_MS, ...options }, (lease) => {
+        election = lock.campaign('trace', 'key', { ttl: TTL_MS, ...options }, (lease) => {
             terms.push(lease);
             return hangsIn === 'cleanup' ? () => finished : finished;
         });
         await waitFor(() => terms.length, 1);
-        return [election, terms[0] ?? assert.fail()];
+        assert.isTrue(election.isHealthy);
+        return terms[0] ?? assert.fail();
     }
 
     async function assertOverdueUntilFinished(): Promise<void> {
         await waitFor(() => recorder.metric('election.overdue'), 1);
-        assert.include((await assertRejects(lock.checkHealth(null), 'LEADER_OVERDUE')).message, '"key"');
+        assert.isFalse(election.isHealthy);
         assert.lengthOf(terms, 1);
         finish();
         await waitFor(() => recorder.metric('election.overdue'), 0);
+        assert.isTrue(election.isHealthy);
         assert.lengthOf(recorder.linesMatching(OVERDUE), 1);
     }
 
     for (const hangsIn of ['callback', 'cleanup']) {
         test(`is reported after a loss, and delays the next term, if it hangs in the ${hangsIn}`, async () => {
-            const [, { holderId }] = await lead({}, hangsIn);
+            const { holderId } = await lead({}, hangsIn);
             await lock.forceRelease(null, 'key', { holderId });
             await assertOverdueUntilFinished();
-            await lock.checkHealth(null);
             await waitFor(() => terms.length > 1);
         });
     }
+
+    test('does not fail the readiness check', async () => {
+        await lead({ maxHoldTime: TTL_MS });
+        await waitFor(() => election.isHealthy, false);
+        await lock.checkHealth(null);
+    });
 
     test('is reported after maxHoldTime', async () => {
         await lead({ maxHoldTime: TTL_MS });
@@ -65,7 +72,7 @@ suite('A leader callback that outlasts its term', () => {
     });
 
     test('is reported after the lease has been released', async () => {
-        const [, lease] = await lead();
+        const lease = await lead();
         await lease.release();
         await assertOverdueUntilFinished();
     });
@@ -74,7 +81,6 @@ suite('A leader callback that outlasts its term', () => {
         await lead();
         await lock.close(null);
         await assertOverdueUntilFinished();
-        await waitFor(() => lock.checkHealth(null).catch(({ code }: { code: string }) => code), 'CLOSED');
     });
 
     test('is reported one TTL after a resignation and keeps the lock, unless it has returned by then', async () => {
@@ -83,7 +89,7 @@ suite('A leader callback that outlasts its term', () => {
         await waitFor(() => prompt.isLeader);
         await prompt.resign();
         const startedAt = performance.now();
-        const [election, lease] = await lead({ ttl: 4 * TTL_MS });
+        const lease = await lead({ ttl: 4 * TTL_MS });
         void election.resign();
         await waitFor(() => recorder.metric('election.overdue'), 1);
         assert.isTrue(lease.isHeld());

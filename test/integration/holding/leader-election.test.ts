@@ -296,6 +296,22 @@ suite('Leader election', () => {
         });
     });
 
+    suite('isHealthy', () => {
+        test('is true for a leader and a follower, also after an outage has ended the term', async () => {
+            const elections = [1, 2].map(() => lock.campaign(null, 'key', { ttl: 300 }, idle));
+            await waitFor(() => elections.some(({ isLeader }) => isLeader));
+            await redis.kill();
+            await waitFor(() => recorder.metric('election.leading'), 0);
+            assert.isTrue(elections.every(({ isHealthy }) => isHealthy));
+        });
+
+        test('is false after a permanent failure', async () => {
+            const election = lock.campaign(null, 'key', () => setTimeout(idle, 0) as never);
+            await assertRejects(election.done);
+            assert.isFalse(election.isHealthy);
+        });
+    });
+
     suite('when Redis fails', () => {
         test('a permanent error rejects done', async () => {
             await redis.client.rpush('key', 'item');

@@ -135,15 +135,6 @@ suite('checkHealth', () => {
             await assertRejects(lock.checkHealth(null), 'CONNECTION_FAILED');
         });
 
-        test('reports an overdue leader rather than the outage that has ended its term', async () => {
-            const recorder = new TelemetryRecorder();
-            const lock = await openObservedLock(recorder, redis.settings);
-            const finished = new Promise<void>((resolve) => afterTest(resolve));
-            lock.campaign(null, 'key', { ttl: 300 }, () => redis.kill().then(() => finished));
-            await waitFor(() => recorder.metric('election.overdue'), 1);
-            await assertRejects(lock.checkHealth(null), 'LEADER_OVERDUE');
-        });
-
         test('gives up on a silent server', async () => {
             const lock = await openLock({ ...redis.settings, 'options.command_timeout': 200 });
             redis.pause();
