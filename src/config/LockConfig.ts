@@ -40,7 +40,7 @@ type TlsSection = Section<{
  *
  * @example
  * ```ts
- * lock.configure({ connection: { uri: 'redis://localhost:6379' }, options: { key_prefix: 'orders:' } });
+ * const lock = new RedisLock({ connection: { uri: 'redis://localhost:6379' }, options: { key_prefix: 'orders:' } });
  * ```
  */
 export interface LockConfig {
@@ -62,6 +62,11 @@ export function toConfigParams(config: ConfigParams | LockConfig): ConfigParams 
     if (typeof config !== 'object' || config === null || Array.isArray(config)) {
         throw badArgument('config', 'must be ConfigParams, or an object such as { connection: { uri } }.');
     }
+    // These keep their contents out of sight, so they would pass for an empty configuration.
+    if (config instanceof URL) throw badArgument('config', 'must not be a URL object. Use its href as the URI.');
+    if ('then' in config) throw badArgument('config', 'must not be a Promise. Await it first.');
+    if (Symbol.iterator in config)
+        throw badArgument('config', 'must be a plain object, not a Map or another collection.');
     if ('logger' in config) throw badOption('logger', 'is not a parameter. Call setLogger(logger) instead.');
     if ('telemetry' in config) throw badOption('telemetry', 'is not a parameter. Call addListener(listener) instead.');
     // An application can have its own copy of the class.

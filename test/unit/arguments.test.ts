@@ -172,7 +172,7 @@ suite('Argument validation', () => {
         assertBadArgument(lock.withLock(null, 42 as never, unreachable), /^key must be .* string, but is 42\.$/));
 
     test('the constructor recommends MemoryStore instead of a mock client', () => {
-        assert.throws(() => createLock({}, { options: {}, duplicate: unreachable } as never), /MemoryStore/);
+        assert.throws(() => createLock({}, { options: {}, duplicate: unreachable }), /MemoryStore/);
     });
 
     test('campaign throws for a finite timeout', () => {

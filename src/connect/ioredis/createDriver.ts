@@ -129,7 +129,7 @@ export function validateClient(client: Partial<IoredisClient> | null): void {
     if (typeof client?.status === 'string' && typeof client.duplicate === 'function') return;
     throw badArgument(
         'client',
-        'must be an ioredis client: new Redis(…) or new Cluster(…). Pass a URI or other settings to configure(). ' +
+        'must be an ioredis client: new Redis(…) or new Cluster(…). If you use another library, pass a URI. ' +
             'Instead of a mock such as ioredis-mock, pass a MemoryStore from pip-services4-redis-lock-node/testing.',
     );
 }

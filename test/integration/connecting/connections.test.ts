@@ -150,10 +150,8 @@ suite('Connections', () => {
     suite("with an application's client", () => {
         const nodeRedisClient = { options: {}, isOpen: false, duplicate: () => nodeRedisClient };
 
-        test('the constructor rejects anything but an ioredis client', () => {
-            for (const value of [nodeRedisClient, null, 'redis://localhost']) {
-                assert.throws(() => new RedisLock(value as never), /must be an ioredis client/);
-            }
+        test('the constructor rejects a client of another library', () => {
+            assert.throws(() => new RedisLock(nodeRedisClient), /must be an ioredis client/);
         });
 
         test('open rejects a referenced client of another library', async () => {

@@ -1,0 +1,45 @@
+/* Interprets the arguments of the constructor of `RedisLock`. */
+import type { ConfigParams } from 'pip-services4-components-node';
+import { toConfigParams } from '../config/LockConfig';
+import type { IoredisClient } from '../connect/ConnectionFactory';
+import { badArgument } from '../errors';
+import { MemoryStore } from '../store/memory/MemoryStore';
+
+type Source =
+    | { readonly kind: 'none' }
+    | { readonly kind: 'config'; readonly config: ConfigParams }
+    | { readonly kind: 'client'; readonly client: IoredisClient }
+    | { readonly kind: 'store'; readonly store: MemoryStore };
+
+/**
+ * No message repeats an argument, because a URI or a configuration can contain a password.
+ *
+ * @param extraArguments those after the first, which the constructors of ioredis and redlock accept
+ * @throws BadRequestException `BAD_ARGUMENT`
+ * @throws ConfigException `BAD_OPTION`
+ */
+export function readSource(source: unknown, extraArguments: readonly unknown[]): Source {
+    if (Array.isArray(source)) {
+        throw badArgument(
+            'source',
+            'must not be an array. Pass one ioredis client or URI. For several servers, pass a configuration such as ' +
+                "{ connections: [{ uri }, …], options: { topology: 'redlock' } }.",
+        );
+    }
+    if (extraArguments.some((argument) => argument !== undefined)) {
+        throw badArgument(
+            'source',
+            'must be the only argument of the constructor. Pass { connection: { uri }, options: { … } }. ' +
+                'To set options beside an ioredis client, call configure({ options: { … } }).',
+        );
+    }
+    if (source === undefined) return { kind: 'none' };
+    if (typeof source === 'string') return { kind: 'config', config: toConfigParams({ connection: { uri: source } }) };
+    if (typeof source !== 'object' || source === null) {
+        throw badArgument('source', 'must be a URI such as redis://host:6379, a configuration, or an ioredis client.');
+    }
+    if (source instanceof MemoryStore) return { kind: 'store', store: source };
+    // The client of another Redis library counts too, so that its error says that ioredis is required.
+    if ('duplicate' in source || 'eval' in source) return { kind: 'client', client: source as IoredisClient };
+    return { kind: 'config', config: toConfigParams(source) };
+}
