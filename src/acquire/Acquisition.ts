@@ -237,7 +237,7 @@ export class Acquisition implements SessionMember {
         } else if (timeout === Infinity && this.#mayWait && this.#obstacle?.status !== 'failed') {
             // A call that waits indefinitely would otherwise never reveal the problem.
             const message = 'Still waiting for lock %s: %s';
-            this.#session.telemetry.log('warn', context, message, formatKeys(keys), obstacle.error.message);
+            this.#session.telemetry.log('warn', { context, keys }, message, formatKeys(keys), obstacle.error.message);
         }
         this.#obstacle = obstacle;
     }

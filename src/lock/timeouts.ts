@@ -8,13 +8,13 @@ import type { Telemetry } from '../observability/Telemetry';
 import { wallClockNow } from '../util/time';
 
 /** Logs who held the lock, because the error does not say so. */
-export function logTimeout(telemetry: Telemetry, { context }: AcquireRequest, { key, holderId }: ContendedKey): void {
+export function logTimeout(telemetry: Telemetry, request: AcquireRequest, { key, holderId }: ContendedKey): void {
     const holder = parseHolderId(holderId ?? '');
     if (holder === undefined) return;
     const age = Math.max(0, wallClockNow() - holder.requestedAt);
     const message = 'Timed out waiting for lock %s, held by %s (pid %d), which requested it %d ms ago%s';
     const trace = holder.traceId === undefined ? '' : ` with trace id ${JSON.stringify(holder.traceId)}`;
-    telemetry.log('info', context, message, formatKeys([key]), holder.host, holder.pid, age, trace);
+    telemetry.log('info', request, message, formatKeys([key]), holder.host, holder.pid, age, trace);
 }
 
 /** Tells how the holder that caused a timeout is related to the caller, whose RedisLock has used `clientIds`. */

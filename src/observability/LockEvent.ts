@@ -89,8 +89,13 @@ export interface LogEvent {
     readonly type: 'log';
     readonly level: 'debug' | 'info' | 'warn' | 'error';
     readonly message: string;
-    /** That of the call concerned, if there is one. */
+    /** The context of the call that the message is about, or null if it is about no call. */
     readonly context: LockContext;
+    /**
+     * All keys of the lock or election that the message is about, without `options.key_prefix`. The array is empty if
+     * the message is about the client as a whole, such as the loss of its connection.
+     */
+    readonly keys: readonly string[];
     /** Present at the level `error`. */
     readonly error: Error | undefined;
 }

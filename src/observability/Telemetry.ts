@@ -23,6 +23,9 @@ import { monotonicNow, startTimer } from '../util/time';
 /** The toolkit's counters cannot ask for a value, so `lease.oldest_age` is published this often while it grows. */
 const AGE_INTERVAL_MS = 1000;
 
+/** The call and the lock that a log message is about. It is null for a message about the connection to Redis. */
+type LogSubject = { readonly context: LockContext; readonly keys?: LockKeys } | null;
+
 /** Reports one operation to the listeners that were there at its start. */
 export class Measurement {
     /** On the monotonic clock. */
@@ -133,33 +136,29 @@ export class Telemetry {
     // Logs
 
     /** Logs a message with `util.format` placeholders. */
-    log(level: 'debug' | 'info' | 'warn', context: LockContext, message: string, ...args: unknown[]): void {
-        this.#log(level, context, undefined, message, args);
+    log(level: 'debug' | 'info' | 'warn', subject: LogSubject, message: string, ...args: unknown[]): void {
+        this.#log(level, subject, undefined, message, args);
     }
 
     /** Logs a warning about the application or its deployment, the first time only. Without a logger, it becomes a process warning. */
-    warnOnce(context: LockContext, message: string, ...args: unknown[]): void {
+    warnOnce(subject: LogSubject, message: string, ...args: unknown[]): void {
         if (this.#issuedWarnings.has(message)) return;
         this.#issuedWarnings.add(message);
         this.#warnIfNoLogger(message, ...args);
-        this.log('warn', context, message, ...args);
+        this.log('warn', subject, message, ...args);
     }
 
     /** Logs an error that no caller will receive. Without a logger, it becomes a process warning. */
-    reportError(context: LockContext, error: Error, message: string, ...args: unknown[]): void {
+    reportError(subject: LogSubject, error: Error, message: string, ...args: unknown[]): void {
         this.#warnIfNoLogger(`${message}: %s`, ...args, error.message);
-        this.#log('error', context, error, message, args);
+        this.#log('error', subject, error, message, args);
     }
 
-    #log(
-        level: LogEvent['level'],
-        context: LockContext,
-        error: Error | undefined,
-        text: string,
-        args: unknown[],
-    ): void {
+    #log(level: LogEvent['level'], subject: LogSubject, error: Error | undefined, text: string, args: unknown[]): void {
         if (this.#logListeners.length === 0) return;
-        emit(this.#logListeners, { type: 'log', level, message: format(text, ...args), context, error });
+        const context = subject === null ? null : subject.context;
+        const keys = copyKeys(subject?.keys ?? []);
+        emit(this.#logListeners, { type: 'log', level, message: format(text, ...args), context, keys, error });
     }
 
     #warnIfNoLogger(message: string, ...args: unknown[]): void {
@@ -206,9 +205,7 @@ export class Telemetry {
     begin(name: LockOperation['name'], context: LockContext, keys: LockKeys): Measurement | undefined {
         if (this.#listeners.length === 0) return undefined;
         if (name === 'acquire') this.count('acquire.exec_count');
-        // A copy, because a listener could change it.
-        const keyList = [keys].flat().filter((key) => typeof key === 'string');
-        return new Measurement(this.#listeners, { name, keys: keyList, context });
+        return new Measurement(this.#listeners, { name, keys: copyKeys(keys), context });
     }
 
     acquireFailed(measurement: Measurement | undefined, error: unknown): void {
@@ -222,17 +219,19 @@ export class Telemetry {
     // Locks
 
     lockAcquired(context: LockContext, keys: readonly string[]): void {
-        if (this.#logListeners.length > 0) this.log('debug', context, 'Acquired lock %s', formatKeys(keys));
+        if (this.#logListeners.length > 0) this.log('debug', { context, keys }, 'Acquired lock %s', formatKeys(keys));
     }
 
     lockReleased(context: LockContext, lock: { readonly keys: readonly string[] }): void {
-        if (this.#logListeners.length > 0) this.log('debug', context, 'Released lock %s', formatKeys(lock.keys));
+        if (this.#logListeners.length === 0) return;
+        const { keys } = lock;
+        this.log('debug', { context, keys }, 'Released lock %s', formatKeys(keys));
     }
 
     /** @param cause completes the sentence `Lock "key" …` */
     lockLost(context: LockContext, keys: readonly string[], cause: string): void {
         this.count('lease.lost');
-        this.log('warn', context, 'Lock %s %s', formatKeys(keys), cause);
+        this.log('warn', { context, keys }, 'Lock %s %s', formatKeys(keys), cause);
     }
 
     /**
@@ -311,6 +310,11 @@ export class Telemetry {
         this.observeConnection(this.#session);
         this.log('info', null, 'Restored the connection to Redis at %s after %d ms', address, Math.round(downtimeMs));
     }
+}
+
+/** Listeners get a copy of the keys, because they could change the array. The keys need not have been validated. */
+function copyKeys(keys: LockKeys): string[] {
+    return [keys].flat().filter((key) => typeof key === 'string');
 }
 
 function emit(listeners: readonly LockListener[], event: LockEvent): void {

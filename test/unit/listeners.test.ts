@@ -41,6 +41,52 @@ suite('A listener', () => {
         );
     });
 
+    suite('receives the keys with the log event for', () => {
+        const keysLoggedWith = (text: string): readonly string[] | undefined =>
+            events.flatMap((event) => (event.type === 'log' && event.message.includes(text) ? event : []))[0]?.keys;
+
+        test('a grant and a release', async () => {
+            await lock.withLock(null, ['a', 'b'], () => undefined);
+            assert.deepEqual(keysLoggedWith('Acquired lock'), ['a', 'b']);
+            assert.deepEqual(keysLoggedWith('Released lock'), ['a', 'b']);
+        });
+
+        test('a timeout', async () => {
+            await lock.acquire(null, 'b');
+            await assertRejects(lock.acquire(null, ['a', 'b'], { timeout: 0 }), 'LOCK_TIMEOUT');
+            assert.deepEqual(keysLoggedWith('Timed out'), ['a', 'b']);
+        });
+
+        test('a loss', async () => {
+            const lease = await lock.acquire(null, 'key');
+            await lock.forceRelease(null, 'key', { holderId: lease.holderId });
+            await lease.release();
+            assert.deepEqual(keysLoggedWith('was lost'), ['key']);
+        });
+
+        test('a term of a leader, and the failure of its callback', async () => {
+            lock.setLogger({ info: fail, warn: fail, error: fail });
+            lock.campaign(null, 'key', fail);
+            await waitFor(() => keysLoggedWith('Lost the leadership') !== undefined);
+            for (const text of ['Gained the leadership', 'The leader callback', 'Lost the leadership']) {
+                assert.deepEqual(keysLoggedWith(text), ['key'], text);
+            }
+        });
+
+        test('a releaseLock under the wrong context', async () => {
+            await lock.acquireLock('first', 'key', 30_000, 0);
+            await lock.releaseLock('second', 'key');
+            assert.deepEqual(keysLoggedWith('releaseLock did nothing'), ['key']);
+        });
+
+        test('the locks that close leaves behind, but none for the connection', async () => {
+            for (const key of ['a', 'b']) await lock.acquireLock(null, key, 30_000, 0);
+            await lock.close(null);
+            assert.deepEqual(keysLoggedWith('Closing with 2 locks'), ['a', 'b']);
+            assert.deepEqual(keysLoggedWith('Closed the connection'), []);
+        });
+    });
+
     test('can tell contention, cancellation and failure apart', async () => {
         const lease = await lock.acquire(null, 'key');
         await lock.tryAcquire(null, 'key');
