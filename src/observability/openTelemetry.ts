@@ -1,8 +1,16 @@
 /* The entry point `./opentelemetry`. No other file may import it, because `@opentelemetry/api` is optional. */
-import { isNativeError } from 'node:util/types';
+import { isNativeError, isPromise } from 'node:util/types';
 import { context, metrics, SpanStatusCode, trace } from '@opentelemetry/api';
-import type { Counter, Histogram, MeterProvider, Span, TracerProvider } from '@opentelemetry/api';
-import { errorCode } from '../errors';
+import type {
+    Attributes,
+    AttributeValue,
+    Counter,
+    Histogram,
+    MeterProvider,
+    Span,
+    TracerProvider,
+} from '@opentelemetry/api';
+import { badArgument, errorCode, formatValue } from '../errors';
 import { GaugeTotals } from './GaugeTotals';
 import { COMPONENT, COUNTERS, GAUGES } from './LockEvent';
 import type { CounterName, EndEvent, LockEvent, LockListener, LockOperation } from './LockEvent';
@@ -12,10 +20,28 @@ const SCOPE = 'pip-services4-redis-lock-node';
 /** The SDK's default buckets are meant for milliseconds. */
 const BUCKETS_S = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300];
 
-/** Providers to use instead of the global ones. */
+/** The attributes that the listener sets itself. Prometheus turns dots into underscores, so both spellings collide. */
+const OWN_ATTRIBUTE = /^(redis_lock[._](keys|outcome)|error[._]type)$/;
+
+const OPTION_NAMES = ['tracerProvider', 'meterProvider', 'attributes'];
+
+/** The options of {@link openTelemetry}. */
 export interface OpenTelemetryOptions {
+    /** Creates the spans. The default is the global provider. */
     readonly tracerProvider?: TracerProvider;
+    /** Creates the metrics. The default is the global provider. */
     readonly meterProvider?: MeterProvider;
+    /**
+     * Returns attributes to add to the histograms and spans, so that you can tell one kind of lock from another. Each
+     * distinct value creates new time series, so return a category such as `order`, and never a key such as `order:42`.
+     *
+     * The function is called synchronously at the start of each operation. It receives the keys of the call, without
+     * `options.key_prefix`. It cannot replace `redis_lock.keys`, `redis_lock.outcome` or `error.type`.
+     *
+     * If the function throws, or returns something other than valid attributes, the lock is not affected. The operation
+     * is recorded without those attributes, and the first such failure causes a process warning.
+     */
+    readonly attributes?: (keys: readonly string[]) => Attributes | undefined;
 }
 
 interface Instruments {
@@ -32,22 +58,49 @@ const instrumentsByProvider = new WeakMap<MeterProvider, Instruments>();
  *
  * - The spans `redis_lock.acquire` and `redis_lock.critical_section` have the attributes `redis_lock.keys` and
  *   `redis_lock.outcome`. The latter span is active in the callback of `withLock`. Contention is not an error.
- * - The histograms `redis_lock.acquire.duration` and `redis_lock.hold.duration` are in seconds. Their only attribute
- *   is `redis_lock.outcome`.
- * - The counters and gauges have the same names as with the toolkit.
+ * - The histograms `redis_lock.acquire.duration` and `redis_lock.hold.duration` are in seconds. They have the
+ *   attribute `redis_lock.outcome`, but not the keys.
+ * - `options.attributes` adds your own attributes to the spans and histograms.
+ * - The counters and gauges have the same names as with the toolkit, and no attributes.
+ *
+ * @throws BadRequestException `BAD_ARGUMENT` if an option is unknown or has the wrong type
  *
  * @example
  * ```ts
- * lock.addListener(openTelemetry());
+ * lock.addListener(openTelemetry({ attributes: ([key]) => ({ 'lock.kind': key?.split(':')[0] }) }));
  * ```
  */
 export function openTelemetry(options: OpenTelemetryOptions = {}): LockListener {
+    validateOptions(options);
     return new OpenTelemetryListener(options);
+}
+
+function validateOptions(options: OpenTelemetryOptions): void {
+    if (typeof options !== 'object' || options === null) {
+        throw badArgument('options', `must be an object, such as { attributes }, but is ${formatValue(options)}.`);
+    }
+    const unknown = Object.keys(options).find((name) => !OPTION_NAMES.includes(name));
+    if (unknown !== undefined) {
+        throw badArgument(unknown, `is not an option of openTelemetry. The options are ${OPTION_NAMES.join(', ')}.`);
+    }
+    const { tracerProvider, meterProvider, attributes } = options;
+    if (tracerProvider !== undefined && typeof tracerProvider?.getTracer !== 'function') {
+        throw badArgument('tracerProvider', 'must be a TracerProvider, which has a getTracer method.');
+    }
+    if (meterProvider !== undefined && typeof meterProvider?.getMeter !== 'function') {
+        throw badArgument('meterProvider', 'must be a MeterProvider, which has a getMeter method.');
+    }
+    if (attributes !== undefined && typeof attributes !== 'function') {
+        throw badArgument('attributes', "must be a function, such as (keys) => ({ 'lock.kind': 'order' }).");
+    }
 }
 
 class OpenTelemetryListener implements LockListener {
     readonly #options: OpenTelemetryOptions;
     readonly #spans = new WeakMap<LockOperation, Span>();
+    /** What `options.attributes` returned at the start of each operation. */
+    readonly #customAttributes = new WeakMap<LockOperation, Attributes>();
+    #hasWarnedOfAttributes = false;
 
     constructor(options: OpenTelemetryOptions) {
         this.#options = options;
@@ -66,21 +119,53 @@ class OpenTelemetryListener implements LockListener {
     }
 
     #start(operation: LockOperation): void {
+        const custom = this.#customAttributesFor(operation.keys);
+        this.#customAttributes.set(operation, custom);
         // A hold can outlast its request, and may never be seen to end.
         if (operation.name === 'hold') return;
         const tracer = (this.#options.tracerProvider ?? trace.getTracerProvider()).getTracer(SCOPE);
-        const attributes = { [`${COMPONENT}.keys`]: [...operation.keys] };
+        const attributes = { ...custom, [`${COMPONENT}.keys`]: [...operation.keys] };
         this.#spans.set(operation, tracer.startSpan(`${COMPONENT}.${operation.name}`, { attributes }));
     }
 
     #end({ operation, outcome, duration, error }: EndEvent): void {
-        const attributes = { [`${COMPONENT}.outcome`]: outcome };
+        const attributes = { ...this.#customAttributes.get(operation), [`${COMPONENT}.outcome`]: outcome };
         this.#instruments().histograms[operation.name]?.record(duration / 1000, attributes);
         const span = this.#spans.get(operation)?.setAttributes(attributes);
         if (outcome === 'failed') span?.setStatus({ code: SpanStatusCode.ERROR });
         if (isNativeError(error))
             span?.setAttribute('error.type', errorCode(error) || error.name).recordException(error);
         span?.end();
+    }
+
+    /** Calls the application's function, and keeps the valid part of its result. Never throws. */
+    #customAttributesFor(keys: readonly string[]): Attributes {
+        const attributes: Attributes = {};
+        try {
+            const result: unknown = this.#options.attributes?.([...keys]) ?? {};
+            if (isPromise(result)) result.catch(() => undefined);
+            if (typeof result !== 'object' || result === null || Array.isArray(result) || isPromise(result)) {
+                this.#warnOfAttributes('did not return a plain object');
+                return {};
+            }
+            for (const [name, value] of Object.entries(result)) {
+                if (value === undefined || value === null) continue;
+                if (OWN_ATTRIBUTE.test(name)) this.#warnOfAttributes(`returned the reserved attribute ${name}`);
+                else if (name !== '' && isAttributeValue(value)) attributes[name] = value;
+                else this.#warnOfAttributes('returned an attribute without a name or with an invalid value');
+            }
+        } catch {
+            // The error is not shown, because it may contain application data.
+            this.#warnOfAttributes('threw an error');
+        }
+        return attributes;
+    }
+
+    #warnOfAttributes(problem: string): void {
+        if (this.#hasWarnedOfAttributes) return;
+        this.#hasWarnedOfAttributes = true;
+        const message = `The attributes function of openTelemetry ${problem}. Only valid attributes are recorded.`;
+        process.emitWarning(message, 'RedisLockWarning');
     }
 
     /** Looks the provider up each time, because a meter from before the start of the SDK never records anything. */
@@ -90,6 +175,12 @@ class OpenTelemetryListener implements LockListener {
         instrumentsByProvider.set(provider, instruments);
         return instruments;
     }
+}
+
+/** The metrics SDK does not check values. A BigInt, for example, would make it throw and lose the measurement. */
+function isAttributeValue(value: unknown): value is AttributeValue {
+    const items: readonly unknown[] = Array.isArray(value) ? value : [value];
+    return ['string', 'number', 'boolean'].some((type) => items.every((item) => typeof item === type));
 }
 
 function createInstruments(provider: MeterProvider): Instruments {

@@ -7,6 +7,7 @@ import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '
 import type { ReadableSpan } from '@opentelemetry/sdk-trace-base';
 import type { RedisLock } from '../../src';
 import { openTelemetry } from '../../src/observability/openTelemetry';
+import type { OpenTelemetryOptions } from '../../src/observability/openTelemetry';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { monotonicNow, yieldToEventLoop } from '../../src/util/time';
 import { read } from '../docs/pages';
@@ -14,11 +15,13 @@ import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { createLock } from '../support/locks';
 import { realTime, stubTime } from '../support/stubTime';
+import { captureProcessWarnings } from '../support/telemetry';
 
 suite('OpenTelemetry', () => {
     let spans: InMemorySpanExporter;
     let reader: PrometheusExporter;
     let lock: RedisLock;
+    let removeListener: () => void;
 
     function spanNamed(name: string): ReadableSpan {
         return spans.getFinishedSpans().findLast((span) => span.name === name) ?? assert.fail(name);
@@ -36,7 +39,7 @@ suite('OpenTelemetry', () => {
     setup(async () => {
         lock = createLock({}, new MemoryStore());
         // Before the SDK starts, as in a module that creates its lock client when it is imported.
-        lock.addListener(openTelemetry());
+        removeListener = lock.addListener(openTelemetry());
         spans = new InMemorySpanExporter();
         reader = new PrometheusExporter({ preventServerStart: true });
         trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spans)] }));
@@ -106,6 +109,75 @@ suite('OpenTelemetry', () => {
             'redis_lock_hold_duration_bucket{redis_lock_outcome="released",le="2.5"} 1',
         ]);
         assert.notInclude(text, 'order:42');
+    });
+
+    suite('with an attributes function', () => {
+        function useAttributes(attributes: (keys: string[]) => unknown): void {
+            removeListener();
+            lock.addListener(openTelemetry({ attributes } as OpenTelemetryOptions));
+        }
+
+        async function histogramCounts(): Promise<string[]> {
+            return (await scrape()).split('\n').filter((line) => line.includes('_duration_count'));
+        }
+
+        test('tells locks apart in the histograms and spans', async () => {
+            useAttributes(([key]) => ({ kind: key?.split(':')[0] }));
+            for (const key of ['report', 'order:1', 'order:2']) await lock.withLock(null, key, () => undefined);
+            assert.sameMembers(await histogramCounts(), [
+                'redis_lock_acquire_duration_count{kind="report",redis_lock_outcome="acquired"} 1',
+                'redis_lock_acquire_duration_count{kind="order",redis_lock_outcome="acquired"} 2',
+                'redis_lock_hold_duration_count{kind="report",redis_lock_outcome="released"} 1',
+                'redis_lock_hold_duration_count{kind="order",redis_lock_outcome="released"} 2',
+            ]);
+            for (const name of ['redis_lock.acquire', 'redis_lock.critical_section']) {
+                assert.strictEqual(spanNamed(name).attributes['kind'], 'order');
+            }
+        });
+
+        const FAULTS: Record<string, (keys: string[]) => unknown> = {
+            'throws after it has changed the keys': (keys) => assert.fail(keys.pop()),
+            rejects: () => Promise.reject(new Error('failed')),
+            'returns a string': () => 'order',
+            'returns the keys': (keys) => keys,
+            'returns invalid values': () => ({ tenant: 7n, user: { id: 7 }, mixed: [7, '7'], '': 'nameless' }),
+            'returns attributes that the lock sets itself': () => ({
+                'redis_lock.keys': 'other',
+                'redis_lock.outcome': 'other',
+                redis_lock_outcome: 'other',
+                'error.type': 'other',
+            }),
+        };
+        for (const [fault, attributes] of Object.entries(FAULTS)) {
+            test(`records everything else, and warns once, if the function ${fault}`, async () => {
+                const warnings = captureProcessWarnings();
+                useAttributes(attributes);
+                assert.strictEqual(await lock.withLock(null, 'key', () => 'result'), 'result');
+                assert.sameMembers(await histogramCounts(), [
+                    'redis_lock_acquire_duration_count{redis_lock_outcome="acquired"} 1',
+                    'redis_lock_hold_duration_count{redis_lock_outcome="released"} 1',
+                ]);
+                assert.deepEqual(spanNamed('redis_lock.critical_section').attributes, {
+                    'redis_lock.keys': ['key'],
+                    'redis_lock.outcome': 'completed',
+                });
+                await yieldToEventLoop();
+                assert.lengthOf(warnings, 1);
+            });
+        }
+    });
+
+    test('refuses an unknown or invalid option by name', () => {
+        for (const [options, message] of [
+            [{ labels: () => ({}) }, /^labels is not an option/],
+            [{ attributes: { kind: 'order' } }, /^attributes must be a function/],
+            [{ tracerProvider: trace.getTracer('test') }, /^tracerProvider must be/],
+            [{ meterProvider: metrics.getMeter('test') }, /^meterProvider must be/],
+            [() => ({}), /^options must be an object/],
+            [null, /^options must be an object/],
+        ] as const) {
+            assert.throws(() => openTelemetry(options as OpenTelemetryOptions), message);
+        }
     });
 
     test('adds up the gauges of several lock clients', async () => {
