@@ -52,19 +52,24 @@ groups:
             annotations:
                 summary: 'A lock has been held for {{ $value | humanizeDuration }}. Look for a stuck holder.'
 
+          # A busy lock or semaphore refuses some calls by design, so this alert and the next look at their share.
           - alert: RedisLockTimeouts
-            expr: sum by (job, source) (rate({__name__=~"redis_lock_acquire_timeout(_total)?"}[2m])) > 0
+            expr: >
+                sum by (job, source) (rate({__name__=~"redis_lock_acquire_timeout(_total)?"}[2m]))
+                / redis_lock:acquire_calls:rate2m > 0.05
             for: 5m
-            labels: { severity: critical }
+            labels: { severity: warning }
             annotations:
-                summary: Calls keep timing out. Look for a hot key or a stuck holder.
+                summary: More than 5% of the calls time out. Look for a hot key or a stuck holder.
 
           - alert: RedisLockQueueFull
-            expr: sum by (job, source) (rate({__name__=~"redis_lock_acquire_queue_full(_total)?"}[2m])) > 0
+            expr: >
+                sum by (job, source) (rate({__name__=~"redis_lock_acquire_queue_full(_total)?"}[2m]))
+                / redis_lock:acquire_calls:rate2m > 0.05
             for: 5m
-            labels: { severity: critical }
+            labels: { severity: warning }
             annotations:
-                summary: maxWaiters keeps refusing calls. Look for a hot key or a stuck holder.
+                summary: maxWaiters refuses more than 5% of the calls. Look for a hot key or a stuck holder.
 
           - alert: RedisLockAborts
             expr: >

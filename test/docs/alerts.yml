@@ -119,8 +119,30 @@ tests:
                 - { labels: '{alertname="RedisLockQueueFull"}', value: 2 }
                 - { labels: '{alertname="RedisLockSlow"}', value: 2 }
                 - { labels: '{alertname="RedisLockQueue"}', value: 1 }
+          - expr: count by (alertname) (ALERTS{severity="critical"})
+            eval_time: 30m
+            exp_samples:
+                - { labels: '{alertname="RedisLockAborts"}', value: 2 }
           - expr: count by (alertname) (ALERTS)
             eval_time: 35m
+
+    - name: One timeout and one full queue per minute among 100 calls raise nothing, and nor does an idle service
+      interval: 1m
+      input_series:
+          - { series: 'exec_count{source="t",service="redis_lock",command="acquire"}', values: 0+100x20 2000x10 }
+          - { series: 'exec_errors{source="t",service="redis_lock",command="acquire"}', values: 0+1x20 20x10 }
+          - { series: 'redis_lock_acquire_timeout{source="t"}', values: 0+1x20 20x10 }
+          - { series: 'redis_lock_acquire_queue_full{source="t"}', values: 0+1x20 20x10 }
+          - { series: 'redis_lock_acquire_exec_count_total{job="c"}', values: 0+100x20 2000x10 }
+          - { series: 'redis_lock_acquire_exec_errors_total{job="c"}', values: 0+1x20 20x10 }
+          - { series: 'redis_lock_renew_exec_errors_total{job="c"}', values: 0x31 }
+          - { series: 'redis_lock_acquire_timeout_total{job="c"}', values: 0+1x20 20x10 }
+          - { series: 'redis_lock_acquire_queue_full_total{job="c"}', values: 0+1x20 20x10 }
+      promql_expr_test:
+          - expr: count by (alertname) (ALERTS)
+            eval_time: 20m
+          - expr: count by (alertname) (ALERTS)
+            eval_time: 30m
 
     - name: Renewals fail
       interval: 30s
