@@ -317,6 +317,14 @@ suite('Redlock', () => {
         });
     }
 
+    test('a new reader does not revive a reader whose string key was deleted on all nodes', async () => {
+        const lock = await open();
+        const formerReader = await lock.acquire(null, 'key', { mode: 'shared', autoRenew: false });
+        for (const { client } of nodes) await waitFor(() => client.del('key'));
+        await lock.acquire(null, 'key', { mode: 'shared' });
+        assert.isFalse(await formerReader.release());
+    });
+
     test('the first waiter keeps its turn while a release is slow to reach the other nodes', async () => {
         const proxies = await Promise.all(nodes.slice(1).map(({ port }) => TcpProxy.start(port)));
         const options = { 'options.grace_period': 0, 'options.ttl': 600_000, 'options.command_timeout': 60_000 };

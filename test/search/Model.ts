@@ -7,7 +7,7 @@ import { describeMix, EXCLUSIVE } from './scenarios';
 import type { Feature, Mix } from './scenarios';
 import { GRACE_PERIOD_MS } from './Server';
 import type { Outcome, Server } from './Server';
-import { STANDBY_KEY } from './ServerState';
+import { STANDBY_KEY, withoutLockKey } from './ServerState';
 import type { Nonce, ServerState } from './ServerState';
 import type { Caller, World } from './World';
 
@@ -40,7 +40,12 @@ export class Model {
     }
 
     initialWorld(): World {
-        const redis = this.#server.stateOf({ entries: new Map(), graceLeft: 0, deadClients: '' });
+        const redis = this.#server.stateOf({
+            entries: new Map(),
+            graceLeft: 0,
+            deadClients: '',
+            wasLockKeyDeleted: false,
+        });
         return { redis, snapshot: this.#features.has('restart') ? redis : undefined, callers: [] };
     }
 
@@ -294,6 +299,7 @@ export class Model {
             const { violation } = this.#run(world, { script: 'INSPECT', holderId: '' });
             yield { description: 'an operator inspects the lock', world, violation };
         }
+        if (this.#features.has('deleted lock key') && redis.lockValue !== undefined) yield this.#deleteLockKey(world);
         if (snapshot === undefined) return;
         yield { description: 'Redis saves a snapshot', world: { ...world, snapshot: redis } };
         const restarted = this.#server.stateOf({
@@ -307,6 +313,23 @@ export class Model {
                 redis: restarted,
                 snapshot: undefined,
                 callers: callers.map((caller) => reconnect(caller, restarted)),
+            },
+        };
+    }
+
+    /**
+     * Exemptions: the leases of the former holders may overlap with later ones, so they no longer count as valid, and
+     * the waiters notice the free lock only at their next poll. The former holders still renew and release, and the
+     * postconditions require that these requests fail.
+     */
+    #deleteLockKey({ redis, snapshot, callers }: World): Step {
+        const isFormerHolder = ({ identity }: Caller): boolean => redis.holders.has(identity.holderId);
+        return {
+            description: 'the lock key is deleted',
+            world: {
+                redis: this.#server.stateOf(withoutLockKey(redis.data)),
+                snapshot,
+                callers: callers.map((caller) => wake(isFormerHolder(caller) ? { ...caller, validFor: 0 } : caller)),
             },
         };
     }

@@ -103,7 +103,7 @@ export class Server {
         const { offset } = this.#redis;
         const [keys, args] = encode(request, gracePeriod);
         const reply = this.#scripts.get(request.script)?.run(call, keys, args.map(String)) ?? null;
-        const after = this.stateOf({ entries: this.#redis.snapshot(), graceLeft, deadClients });
+        const after = this.stateOf({ ...before.data, entries: this.#redis.snapshot() });
         const nowMicros = NOW_MS * 1000 + this.#micros;
         return { before, request, after, reply, messages, nowMicros, hasWritten: this.#redis.offset > offset };
     }

@@ -24,6 +24,8 @@ export interface ServerData {
     readonly graceLeft: number;
     /** The clients that have crashed, one letter each. */
     readonly deadClients: string;
+    /** Whether the lock key has ever been deleted from outside. No script depends on it, but some checks do. */
+    readonly wasLockKeyDeleted: boolean;
 }
 
 const NO_MEMBERS: ReadonlyMap<string, number> = new Map();
@@ -110,8 +112,8 @@ export class ServerState {
 }
 
 /** Equal exactly for equal data. */
-export function fingerprintOf({ entries, graceLeft, deadClients }: ServerData): string {
-    const parts: (string | number)[] = [graceLeft, deadClients];
+export function fingerprintOf({ entries, graceLeft, deadClients, wasLockKeyDeleted }: ServerData): string {
+    const parts: (string | number)[] = [graceLeft, deadClients, Number(wasLockKeyDeleted)];
     for (const key of KEYS) {
         const { expiresAt = '', value = '' } = entries.get(key) ?? {};
         parts.push(
@@ -148,6 +150,13 @@ export function afterPause(data: ServerData, duration: number): ServerData {
         }
     }
     return { ...data, entries, graceLeft: Math.max(data.graceLeft - duration, 0) };
+}
+
+/** The auxiliary keys stay as they are. */
+export function withoutLockKey(data: ServerData): ServerData {
+    const entries = new Map(data.entries);
+    entries.delete(LOCK_KEY);
+    return { ...data, entries, wasLockKeyDeleted: true };
 }
 
 /** A waiter is about to poll again, so the nonce with which it stands by becomes an earlier one. */

@@ -52,6 +52,20 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
         mix: THREE,
         features: ['resume'],
     },
+    'deleted-holders-revived': {
+        edits: [["if lockValue ~= SHARED_VALUE then redis.call('del', holdersKey) end", '']],
+        violates: 'a script makes nobody a holder but its caller and the waiters',
+        mix: [SEMAPHORE, SEMAPHORE],
+        features: ['deleted lock key'],
+    },
+    'expiry-of-deleted-holder-reported': {
+        edits: [
+            ['lockValue == SHARED_VALUE and (sharedLimitOf(holderId) or 0) > 0', '(sharedLimitOf(holderId) or 0) > 0'],
+        ],
+        violates: 'ACQUIRE tells a refused caller to return no later than the lock expires for it',
+        mix: [EXCLUSIVE, SEMAPHORE, SEMAPHORE],
+        features: ['deleted lock key', 'short TTLs'],
+    },
 
     // Safety
 
@@ -181,7 +195,7 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
         mix: THREE,
     },
     'semaphore-waits-for-last-lease': {
-        edits: [['(sharedLimitOf(holderId) or 0) > 0 and', 'false and']],
+        edits: [['firstExpiry = waitsForPermit and', 'firstExpiry = false and']],
         violates: 'ACQUIRE tells a refused caller to return no later than the lock expires for it',
         mix: [SEMAPHORE, SEMAPHORE, SEMAPHORE],
     },

@@ -4,7 +4,7 @@ import type { ContendedReply, InspectReply } from '../../src/store/redis/scripts
 import type { Reply } from '../simulation/lua';
 import { identityOf } from './requests';
 import type { Request, ScriptName } from './requests';
-import { ACQUIRED_KEY, HOLDERS_KEY, LOCK_KEY, NOW_MS, QUEUE_KEY, STANDBY_KEY } from './ServerState';
+import { ACQUIRED_KEY, HOLDERS_KEY, KEYS, LOCK_KEY, NOW_MS, QUEUE_KEY, STANDBY_KEY } from './ServerState';
 import type { ServerState } from './ServerState';
 
 /** One run of a script. */
@@ -32,6 +32,9 @@ export const POSTCONDITIONS = {
                 holderId === request.holderId ||
                 (request.script === 'TRANSFER' && holderId === request.previousId),
         ),
+
+    'a script makes nobody a holder but its caller and the waiters': (run) =>
+        newHolders(run).every((holderId) => holderId === run.request.holderId || run.before.waiters.includes(holderId)),
 
     'a new holder is within its own limit': (run) =>
         newHolders(run).every((holderId) => {
@@ -61,7 +64,7 @@ export const POSTCONDITIONS = {
         newHolders(run).every((holderId) => {
             const { before, after, messages, request } = run;
             if (holderId === request.holderId) return true;
-            if (!before.waiters.includes(holderId) || isKnownDead(before, holderId)) return false;
+            if (isKnownDead(before, holderId)) return false;
             if (!after.hasReservation(holderId)) return messages.some((message) => message.endsWith(` ${holderId}`));
             return after.remaining(holderId) === RESERVATION_TTL_MS && messages.includes(holderId);
         }),
@@ -81,12 +84,15 @@ export const POSTCONDITIONS = {
     'a successful request writes': ({ request: { script }, reply, hasWritten }) =>
         hasWritten || !isSuccess(reply) || script === 'RELEASE',
 
-    'every key expires, and only the queue and the standby outlast the lock': ({ after }) =>
-        after.ttlOf(LOCK_KEY) < Infinity &&
-        after.ttlOf(QUEUE_KEY) <= QUEUE_TTL_MS &&
-        after.ttlOf(STANDBY_KEY) <= STANDBY_TTL_MS &&
-        after.ttlOf(ACQUIRED_KEY) <= after.ttlOf(LOCK_KEY) &&
-        Math.max(after.ttlOf(HOLDERS_KEY), 0) === (after.lockValue === SHARED_VALUE ? after.ttlOf(LOCK_KEY) : 0),
+    'every key expires, and only the queue and the standby outlast the lock': ({ after }) => {
+        if (KEYS.some((key) => after.ttlOf(key) === Infinity)) return false;
+        if (after.ttlOf(QUEUE_KEY) > QUEUE_TTL_MS || after.ttlOf(STANDBY_KEY) > STANDBY_TTL_MS) return false;
+        const isShared = after.lockValue === SHARED_VALUE;
+        if (isShared && Math.max(after.ttlOf(HOLDERS_KEY), 0) !== after.ttlOf(LOCK_KEY)) return false;
+        // The keys that a deletion has left behind may stay until they expire.
+        if (after.data.wasLockKeyDeleted) return true;
+        return after.ttlOf(ACQUIRED_KEY) <= after.ttlOf(LOCK_KEY) && (isShared || after.ttlOf(HOLDERS_KEY) <= 0);
+    },
 
     'the lock key expires with its last holder': ({ after }) =>
         after.ttlOf(LOCK_KEY) <= 0 || after.ttlOf(LOCK_KEY) === Math.max(...after.holders.values()),
@@ -95,7 +101,9 @@ export const POSTCONDITIONS = {
         const { after } = run;
         const records = after.members(ACQUIRED_KEY);
         const isRecorded = newHolders(run).some((id) => records.has(id) && !run.before.members(ACQUIRED_KEY).has(id));
-        if (!isRecorded) return true;
+        // The bound depends on the size of the holders set, which a deletion of the lock key makes too large.
+        const hasStaleHolders = run.before.lockValue !== SHARED_VALUE && run.before.members(HOLDERS_KEY).size > 0;
+        if (!isRecorded || (hasStaleHolders && after.data.wasLockKeyDeleted)) return true;
         const hasExpiredHolders = after.members(HOLDERS_KEY).size > after.holders.size;
         return !hasExpiredHolders && records.size <= Math.max(1, 2 * (after.holders.size - 1));
     },

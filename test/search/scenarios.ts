@@ -16,6 +16,8 @@ export type Feature =
     | 'resume'
     /** `inspect` and `forceRelease`. */
     | 'operator'
+    /** Something else, such as a cache library, deletes the lock key at any step, and leaves the other keys. */
+    | 'deleted lock key'
     /** With a limit of 1. */
     | 'maxWaiters'
     /** A caller can ask for a TTL that is shorter than a standby and a reservation. */
@@ -58,8 +60,18 @@ export const SCENARIOS: readonly Scenario[] = [
     { features: ['last millisecond'], shortDepth: 4, depth: 9 },
     { features: ['repeated requests'], shortDepth: 4, depth: 7 },
     { features: ['restart', 'resume'], shortDepth: 4, depth: 11 },
+    { features: ['deleted lock key'], shortDepth: 4, depth: 10 },
     {
-        features: ['crashes', 'shared clients', 'repeated requests', 'restart', 'resume', 'operator', 'maxWaiters'],
+        features: [
+            'crashes',
+            'shared clients',
+            'repeated requests',
+            'restart',
+            'resume',
+            'operator',
+            'maxWaiters',
+            'deleted lock key',
+        ],
         shortDepth: 3,
         depth: 4,
     },

@@ -6,7 +6,8 @@
  *   KEYS[2]  queueKey    The wait queue: a sorted set of holder ids. A positive score is a ticket (server time in µs),
  *                        plus SILENT_MARK while the waiter has not polled since the last sweep.
  *                        A negative score marks a reservation, and is its negated expiry time in ms.
- *   KEYS[3]  holdersKey  The holders of a shared lock or semaphore: a sorted set scored by expiry time in ms.
+ *   KEYS[3]  holdersKey  The holders of a shared lock or semaphore: a sorted set scored by expiry time in ms. It counts
+ *                        only while the lock key has SHARED_VALUE. Otherwise it is left over from a deleted lock key.
  *   KEYS[4]  standbyKey  `<nonce> <TTL> <holder id>` of the first waiter, for STANDBY_TTL_MS after its last poll.
  *   KEYS[5]  acquiredKey The holders that had to wait: a sorted set scored by the time of their grant in ms. Also, scored
  *                        RETAINED_MARK, a holder whose released lock is retained. It expires with the lock key, and
@@ -29,6 +30,8 @@
  *
  * - The other holders keep their expiry, and the lock key expires with the last holder. Every key has an expiry, and
  *   only the queue and the standby outlast the lock key. The records of former holders in acquiredKey do not pile up.
+ *   If something else has deleted the lock key, the keys that it has left behind may stay until they expire.
+ * - A new holder is the caller of the script or a waiter. So no script revives the holders of a deleted lock key.
  * - A new holder is within its own limit, and has overtaken no waiter, unless it comes from TRANSFER or RENEW. During
  *   the grace period, only RENEW creates one.
  * - A waiter that gets the lock is not known to be dead, and is told so: of a reservation, or of a handoff with the
@@ -139,6 +142,9 @@ end
 -- Puts a holder id into the lock. Use grant or reserve, which also update the queue.
 local function addHolder(holderId, ttl)
     if not sharedLimitOf(holderId) then return setLock(holderId, ttl) end
+    -- If the lock key was deleted or evicted, the set still lists the holders that lost the lock with it. Others may have
+    -- held the lock since, so recreating the key must not make them holders again.
+    if lockValue ~= SHARED_VALUE then redis.call('del', holdersKey) end
     redis.call('zadd', holdersKey, nowMs + ttl, holderId)
     syncSharedTtl()
 end
@@ -310,7 +316,8 @@ end
 
 local function contended()
     -- A semaphore has a permit as soon as its first lease expires.
-    local firstExpiry = (sharedLimitOf(holderId) or 0) > 0 and redis.call('zrange', holdersKey, 0, 0, 'withscores')[2]
+    local waitsForPermit = lockValue == SHARED_VALUE and (sharedLimitOf(holderId) or 0) > 0
+    local firstExpiry = waitsForPermit and redis.call('zrange', holdersKey, 0, 0, 'withscores')[2]
     local expiresIn = firstExpiry and math.max(firstExpiry - nowMs, 0) or redis.call('pttl', lockKey)
     local position = ticket and redis.call('zrank', queueKey, holderId) or 0
     if nonce and position == 0 and isHeldExclusively() and not sharedLimitOf(holderId) then

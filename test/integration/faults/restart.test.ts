@@ -3,8 +3,8 @@ import type { AcquireOptions, RedisLock } from '../../../src';
 import { assertRejects } from '../../support/assertRejects';
 import { connectionSettings, openLock } from '../../support/locks';
 import type { Settings } from '../../support/locks';
-import { waitForWaiters } from '../../support/lockState';
-import { queueKey } from '../../support/redisKeys';
+import { holderIds, waitForWaiters } from '../../support/lockState';
+import { holdersKey, queueKey } from '../../support/redisKeys';
 import { RedisServer } from '../../support/RedisServer';
 import { startShardingProxy } from '../../support/shardingProxy';
 import { TcpProxy } from '../../support/TcpProxy';
@@ -101,6 +101,16 @@ suite('A restart with options.grace_period', () => {
             assert.isTrue(await lease.release());
         });
     }
+
+    test('a reclaimed permit revives no holder of a set that the snapshot has without its lock key', async () => {
+        const { holderId: formerHolderId } = await lock.acquire(null, 'other', { permits: 2, autoRenew: false });
+        const lease = await lock.acquire(null, 'key', { permits: 2 });
+        const restarted = await restart(({ client }) =>
+            client.zadd(holdersKey('key'), Date.now() + HOUR, formerHolderId),
+        );
+        await waitFor(() => restarted.client.exists('key'));
+        assert.deepEqual(await holderIds(lock, 'key'), [lease.holderId]);
+    });
 
     test('a holder that releases before it has reclaimed its lock is not told that it was lost', async () => {
         const lease = await lock.acquire(null, 'key', { autoRenew: false });
