@@ -11,7 +11,7 @@ import {
 import type { Session, SessionMember } from '../session/Session';
 import type { Waiter } from '../session/Waiter';
 import { parseHolderId } from '../store/holderId';
-import { NEW_TICKET, PRIORITY_TICKET } from '../store/LockStore';
+import { NEW_TICKET } from '../store/LockStore';
 import type { LockStore } from '../store/LockStore';
 import { MAX_TIMER_DELAY_MS, monotonicNow, startTimer, stopTimer, timeUntil, waitAtMost } from '../util/time';
 import type { AcquireRequest } from '../lease/AcquireRequest';
@@ -181,7 +181,7 @@ export class Acquisition implements SessionMember {
             this.#end()?.resolve(grant.deliver(this.#request));
             return 'delivered';
         }
-        const isSplitVote = outcome.status === 'contended' && outcome.isSplitVote;
+        const isSplitVote = outcome.status === 'contended' && outcome.nextStep === 'try-again';
         const isIncomplete = isSplitVote || (outcome.status !== 'failed' && grant.grantedKeys.length > 0);
         this.#rollback = grant.rollBack();
         if (outcome.status === 'granted') this.#recordObstacle(failure(lateGrantError(this.#request.keys, grant.ttl)));
@@ -231,7 +231,7 @@ export class Acquisition implements SessionMember {
     #recordObstacle(obstacle: Obstacle): void {
         const { context, keys, timeout } = this.#request;
         if (obstacle.status === 'contended') {
-            if (this.#ticket === NEW_TICKET && obstacle.ticket !== PRIORITY_TICKET) this.#ticket = obstacle.ticket;
+            if (this.#ticket === NEW_TICKET) this.#ticket = obstacle.ticket;
         } else if (!isTransientError(obstacle.error)) {
             throw obstacle.error;
         } else if (timeout === Infinity && this.#mayWait && this.#obstacle?.status !== 'failed') {
@@ -279,14 +279,14 @@ export class Acquisition implements SessionMember {
                 this.#waiter.endTurn(outcome.status === 'granted' || outcome.status === 'contended');
                 if (outcome.status === 'granted' || outcome.status === 'cancelled') return outcome;
                 if (outcome.status === 'contended') {
-                    if (outcome.isQueueFull) {
+                    if (outcome.nextStep === 'give-up') {
                         this.#mayWait = false;
                         return outcome;
                     }
                     this.#maxWaiters = Infinity;
                     ticket = outcome.ticket;
                     // If every call behind a stuck key spent its patience, together they would block their other keys.
-                    if (outcome.hasWaiterAhead && key !== this.#firstKey && !this.#hasYielded) return outcome;
+                    if ((outcome.waitersAhead ?? 0) > 0 && key !== this.#firstKey && !this.#hasYielded) return outcome;
                 }
                 if (isLastPoll || this.#needsNewHolderId(grant, outcome)) return outcome;
                 this.#recordObstacle(outcome);
@@ -308,7 +308,7 @@ export class Acquisition implements SessionMember {
     #needsNewHolderId({ holderId }: Grant, obstacle: Obstacle): boolean {
         // A Redlock waiter can give back the votes that it has collected only by rolling back.
         if (obstacle.status === 'failed') return isLockError(obstacle.error, 'NO_QUORUM');
-        if (obstacle.mustRollBack) return true;
+        if (obstacle.nextStep === 'start-over') return true;
         // The subscriber has moved to another server. Under its current id, the waiter would be treated as dead.
         return !this.#session.store?.isLivenessDetectable && parseHolderId(holderId)?.isLivenessDetectable === true;
     }
@@ -330,7 +330,7 @@ export class Acquisition implements SessionMember {
             }),
         );
         const failed = outcomes.find(({ status }) => status === 'failed');
-        const split = outcomes.find((outcome) => outcome.status === 'contended' && outcome.isSplitVote);
+        const split = outcomes.find((outcome) => outcome.status === 'contended' && outcome.nextStep === 'try-again');
         return failed ?? split ?? outcomes.find(({ status }) => status !== 'granted') ?? GRANTED;
     }
 

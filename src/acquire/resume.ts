@@ -8,7 +8,13 @@ import type { AcquireResult } from './Acquisition';
 import { Grant } from '../lease/Grant';
 import { isAdmitted } from './reentrancy';
 
-const NOT_TRANSFERRED: Contended = { status: 'contended', ticket: NEW_TICKET, retryIn: 0, holderId: undefined };
+const NOT_TRANSFERRED: Contended = {
+    status: 'contended',
+    nextStep: 'wait',
+    ticket: NEW_TICKET,
+    retryIn: 0,
+    holderId: undefined,
+};
 
 /**
  * Takes over the exclusive lock that another call acquired with the request's owner.

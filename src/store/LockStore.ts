@@ -3,9 +3,6 @@ import type { ConnectionListener } from '../connect/OutageTracker';
 /** The ticket with which a waiter joins the end of the wait queue. */
 export const NEW_TICKET = 0;
 
-/** Sorts before every real ticket. It is valid only under the holder id to which Redlock has given it. */
-export const PRIORITY_TICKET = 1;
-
 /** How long a released lock is reserved for the next waiter. */
 export const RESERVATION_TTL_MS = 1000;
 
@@ -139,22 +136,32 @@ export interface Granted {
     readonly fencingToken: number;
 }
 
+/**
+ * What a caller should do after its request has been refused.
+ *
+ * - `wait`: other callers hold the lock, or are ahead in its queue. Poll again later, under the same holder id.
+ * - `try-again`: the lock may be free in a moment, because the callers in the way may be giving up too. Even a caller
+ *   that does not want to wait should make another attempt. Only a request without a ticket gets this reply.
+ * - `start-over`: the store keeps something for this holder id that is in the way of another caller. Release that
+ *   holder id, and go on waiting under a new one.
+ * - `give-up`: the caller has not been queued, because it found `maxWaiters` waiters ahead of it.
+ */
+export type NextStep = 'wait' | 'try-again' | 'start-over' | 'give-up';
+
 export interface Contended {
     readonly status: 'contended';
+    readonly nextStep: NextStep;
     /** Orders the caller in the wait queue. Passing it with the next request keeps the caller's position. */
     readonly ticket: number;
     /** When to poll if no notification arrives. */
     readonly retryIn: number;
     /** The value of the lock key, which may be application data. Undefined if the lock is shared. */
     readonly holderId: string | undefined;
-    /** Whether a queued caller is behind another waiter, or a reservation. */
-    readonly hasWaiterAhead?: boolean;
-    /** The caller has not been queued, because it found `maxWaiters` waiters ahead of it. */
-    readonly isQueueFull?: true;
-    /** The Redlock coordinator did not refuse this try, so its rivals may be tries that lost there and are leaving. */
-    readonly isSplitVote?: true;
-    /** The waiter has Redlock votes that it must give back, and so needs a new holder id. */
-    readonly mustRollBack?: true;
+    /**
+     * How many waiters are ahead of the caller. That can include waiters for which the lock is already reserved.
+     * Undefined if the caller is not in the queue.
+     */
+    readonly waitersAhead?: number | undefined;
 }
 
 export interface StoredLock {

@@ -3,7 +3,7 @@ import { assert } from 'chai';
 import { isLockError } from '../../src';
 import type { RedisLock } from '../../src';
 import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
-import { PRIORITY_TICKET } from '../../src/store/LockStore';
+import { PRIORITY_TICKET } from '../../src/store/redlock/RedlockStore';
 import { ACQUIRE } from '../../src/store/redis/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';

@@ -1,4 +1,5 @@
-import { NEW_TICKET, POLL_INTERVAL_MS, PRIORITY_TICKET } from '../../src/store/LockStore';
+import { NEW_TICKET, POLL_INTERVAL_MS } from '../../src/store/LockStore';
+import { PRIORITY_TICKET } from '../../src/store/redlock/RedlockStore';
 import { SWEEP_INTERVAL_MS } from '../../src/store/redis/scripts';
 import { isSuccess, refusalOf } from './postconditions';
 import { createIdentity } from './requests';

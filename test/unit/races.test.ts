@@ -117,7 +117,7 @@ suite('Races and slow replies', () => {
             if (key !== refusals[0]) return acquire(key, ...args);
             refusals.shift();
             await nextIteration();
-            return { status: 'contended', ticket: 2, retryIn: 0, holderId: undefined };
+            return { status: 'contended', nextStep: 'wait', ticket: 2, retryIn: 0, holderId: undefined };
         };
         assert.isNotNull(await lock.tryAcquire(null, ['a', 'b']));
         assert.isEmpty(refusals);

@@ -38,7 +38,7 @@ suite('Redlock during an outage', () => {
 
         test('a try does not wait for its vote, and wins when it is repeated after the release', async () => {
             nodes[2].acquire = neverReply;
-            assert.propertyVal(await store.acquire('key', 'first attempt', LONG_MS), 'isSplitVote', true);
+            assert.propertyVal(await store.acquire('key', 'first attempt', LONG_MS), 'nextStep', 'try-again');
             await nodes[1].release(forcedRelease('key', 'previous holder'));
             assert.propertyVal(await store.acquire('key', 'second attempt', LONG_MS), 'status', 'granted');
         });

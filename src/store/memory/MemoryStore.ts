@@ -151,20 +151,20 @@ export class MemoryStore {
             return { status: 'granted', fencingToken: this.#nextTimestamp() };
         }
         const [firstHolder = ''] = lock.expiries.keys();
-        const [firstWaiter] = lock.queue.keys();
+        const waitersAhead = ticket === undefined ? undefined : positionOf(lock, holderId);
+        const isQueueFull = isJoining && waitersAhead !== undefined && waitersAhead >= maxWaiters;
         const reply: AcquireReply = {
             status: 'contended',
-            hasWaiterAhead: firstWaiter !== holderId,
+            nextStep: isQueueFull ? 'give-up' : 'wait',
+            waitersAhead,
             ticket: lock.queue.get(holderId) ?? NEW_TICKET,
             retryIn: timeUntil(Math.min(...lock.expiries.values())) + 1,
             holderId: permitsOf(firstHolder) === 1 ? firstHolder : undefined,
         };
-        const mayBeFull = isJoining && ticket !== undefined && lock.queue.size > maxWaiters;
-        const isQueueFull = mayBeFull && [...lock.queue.keys()].indexOf(holderId) >= maxWaiters;
         if (ticket === undefined || isQueueFull) lock.queue.delete(holderId);
         // Without I/O, a caller that retries in a loop would starve the holder's timers.
         await yieldToEventLoop();
-        return isQueueFull ? { ...reply, isQueueFull } : reply;
+        return reply;
     }
 
     /** @internal */
@@ -319,4 +319,15 @@ function canGrant({ expiries }: MemoryLock, holderId: string): boolean {
 
 function extend({ expiries }: MemoryLock, holderId: string, ttl: number): void {
     expiries.set(holderId, Math.max(expiries.get(holderId) ?? 0, monotonicNow() + ttl));
+}
+
+/** How many waiters precede this one. It takes constant time for the two that poll most: the first, and a newcomer. */
+function positionOf({ queue, lastTicket }: MemoryLock, holderId: string): number {
+    if (queue.get(holderId) === lastTicket) return queue.size - 1;
+    let position = 0;
+    for (const waiter of queue.keys()) {
+        if (waiter === holderId) break;
+        position += 1;
+    }
+    return position;
 }

@@ -243,7 +243,7 @@ export class RedisStore implements LockStore {
             if (reply[0] === 'grace') throw this.#gracePeriodError(key, reply);
             // The reply rules out an outage as the cause.
             if (this.#connection.hasSubscriptionFailed) this.#listener?.onNotificationsMissing?.(this.address);
-            return this.#toContended(reply);
+            return this.#toContended(reply, ticket !== undefined);
         }
         // If the connection dropped while the request was in flight, a restarted server may have granted it.
         if (grace.length === 0 && this.#gracePeriod.mayHaveRestarted)
@@ -293,9 +293,9 @@ export class RedisStore implements LockStore {
         return scriptKeysFor(lockKey);
     }
 
-    #toContended([status, ticket, position, pttl, value]: ContendedReply): Contended {
+    #toContended([status, ticket, position, pttl, value]: ContendedReply, isQueued: boolean): Contended {
         const holderId = exclusiveHolderOf(value);
-        if (status === 'full') return { status: 'contended', ticket, holderId, retryIn: 0, isQueueFull: true };
+        if (status === 'full') return { status: 'contended', nextStep: 'give-up', ticket, holderId, retryIn: 0 };
         // A foreign holder does not notify the first waiter when it releases.
         const isBehindForeignHolder = position === 0 && holderId !== undefined && parseHolderId(holderId) === undefined;
         const expectsNotification = this.#connection.isSubscribed && !isBehindForeignHolder;
@@ -307,9 +307,10 @@ export class RedisStore implements LockStore {
         const limit = Math.round((MAX_POLL_INTERVAL_MS * (1 + Math.random())) / 2);
         return {
             status: 'contended',
+            nextStep: 'wait',
             ticket,
             holderId,
-            hasWaiterAhead: position > 0,
+            waitersAhead: isQueued ? position : undefined,
             retryIn: Math.min(retryIn, limit),
         };
     }
