@@ -8,45 +8,34 @@ import {
     noReplyError,
     outageOf,
 } from '../errors';
+import type { AcquireRequest } from '../lease/AcquireRequest';
+import { Grant } from '../lease/Grant';
+import type { ContendedKey } from '../lease/Grant';
+import type { LeaseHandle } from '../lease/LeaseHandle';
+import { onAbort } from '../lease/signals';
 import type { Session, SessionMember } from '../session/Session';
 import type { Waiter } from '../session/Waiter';
 import { parseHolderId } from '../store/holderId';
 import { NEW_TICKET } from '../store/LockStore';
 import type { LockStore } from '../store/LockStore';
 import { MAX_TIMER_DELAY_MS, monotonicNow, startTimer, stopTimer, timeUntil, waitAtMost } from '../util/time';
-import type { AcquireRequest } from '../lease/AcquireRequest';
-import { Grant } from '../lease/Grant';
-import type { ContendedKey } from '../lease/Grant';
-import type { LeaseHandle } from '../lease/LeaseHandle';
+import { MultiKeyPolicy, NO_LIMITS } from './MultiKeyPolicy';
+import type { WaitLimits } from './MultiKeyPolicy';
 import { isAdmitted } from './reentrancy';
-import { onAbort } from '../lease/signals';
 
-/** A waiter polls rather than wait longer for the subscription, whose server may be slow or unresponsive. */
+/** For how long a call waits for its client's subscription. If that server is slow, the call polls without it. */
 const MAX_SUBSCRIBE_WAIT_MS = 1000;
 
 /** How long after its timeout a call still waits for the reply to its last request. */
 export const FINAL_REPLY_TIMEOUT_MS = 200;
 
 /**
- * For how long a multi-key call at first keeps its earlier keys while it waits for the next one. With 50 ms, contended
- * two-key locks measured 17% slower.
- */
-const INITIAL_PATIENCE_MS = 100;
-
-/**
- * How often its patience must have run out before a multi-key call waits for a key that sorts before one that it has.
- * Only that serves it among callers that nest the keys in another order. But it also exhausts the patience of a rival
- * that keeps to the sorted order. If once were enough, that rival would do the same to the next, without end.
- */
-const EXPIRIES_BEFORE_REORDERING = 2;
-
-/**
- * For how long a try repeats incomplete attempts, as a multiple of `options.command_timeout`. A rival keeps its part
- * until it has all its replies, and gives up on one within 1.25 times that timeout.
+ * For how long a call with a timeout of 0 repeats incomplete attempts, as a multiple of `options.command_timeout`. A
+ * rival keeps its keys or votes until it has all its replies, and waits for a reply for up to 1.25 times that timeout.
  */
 const TRY_TIMEOUT_FACTOR = 1.5;
 
-/** Tries that have split the keys or votes twice pause for a random time up to this, so that one of them gets ahead. */
+/** Between such attempts, a call pauses for a random time up to this, so that one of the rivals gets ahead. */
 const MAX_TRY_DELAY_MS = 50;
 
 export type AcquireResult = LeaseHandle | ContendedKey;
@@ -59,17 +48,37 @@ interface Failure {
 /** Why a call does not have its lock yet. */
 type Obstacle = ContendedKey | Failure;
 
+/** The call has the keys that it asked for, or has ended and no longer wants them. */
+type NoObstacle = { readonly status: 'granted' } | { readonly status: 'cancelled' };
+
 /** How the request for one or more keys has ended. */
-type Outcome = { readonly status: 'granted' } | { readonly status: 'cancelled' } | Obstacle;
+type Outcome = NoObstacle | Obstacle;
 
 /**
- * How an attempt has ended. An `incomplete` one was rolled back although the lock may be free: it was granted after its
- * deadline, or has split the keys or the Redlock votes with a competing call that is rolling back too.
+ * How the wait for one key has ended. It is `expired` if the key was still busy at the time that the limits of the wait
+ * set, and `stopped` if the call has left the queue for any other reason.
  */
-type AttemptResult = 'delivered' | 'incomplete' | 'blocked';
+type WaitResult = NoObstacle | { readonly status: 'expired' | 'stopped'; readonly obstacle: Obstacle };
 
-const GRANTED: Outcome = { status: 'granted' };
-const CANCELLED: Outcome = { status: 'cancelled' };
+/**
+ * How an attempt has ended.
+ *
+ * - `delivered`: the caller has its lease.
+ * - `blocked`: another caller has the lock, or a request has failed.
+ * - `incomplete`: the attempt was rolled back although the lock may be free. For example, two calls each got one of two
+ *   keys, and both are giving their key back. `rollback` resolves to the error of a release that was not delivered.
+ */
+type AttemptResult = { readonly status: 'delivered' | 'blocked' } | IncompleteAttempt;
+
+interface IncompleteAttempt {
+    readonly status: 'incomplete';
+    readonly rollback: Promise<Error | undefined>;
+}
+
+const GRANTED: NoObstacle = { status: 'granted' };
+const CANCELLED: NoObstacle = { status: 'cancelled' };
+const DELIVERED: AttemptResult = { status: 'delivered' };
+const BLOCKED: AttemptResult = { status: 'blocked' };
 
 interface Caller {
     resolve(result: AcquireResult): void;
@@ -77,48 +86,39 @@ interface Caller {
 }
 
 /**
- * One acquiring call: a first attempt, which usually succeeds, and then the wait queue.
+ * One call that acquires a lock. It makes a first attempt, which usually succeeds, and then joins the wait queue.
  *
  * Each attempt fills a new {@link Grant}, which is either delivered to the caller or rolled back.
  *
- * The caller's result is decoupled from the requests in flight. On a timeout, abort or close the result settles
- * promptly, while the acquisition continues until it has rolled back whatever Redis grants afterwards.
+ * The caller's result does not wait for the requests in flight. On a timeout, an abort or `close`, the caller gets its
+ * result promptly, and the acquisition continues until it has rolled back whatever Redis grants afterwards.
  */
 export class Acquisition implements SessionMember {
     readonly #session: Session;
     readonly #request: AcquireRequest;
-    readonly #sortedKeys: readonly string[];
     readonly #waiter: Waiter;
-    /** Undefined once the result has settled. */
+    /** Undefined if the call has a single key. */
+    readonly #policy: MultiKeyPolicy | undefined;
+    /** Undefined once the caller has its result. */
     #caller: Caller | undefined;
-    /** That of the current attempt, until it is delivered. */
+    /** The grant of the current attempt. Undefined once it has been delivered. */
     #grant: Grant | undefined;
-    /** That of the previous attempt. */
-    #rollback: Promise<Error | undefined> | undefined;
-    /** False once the timeout has passed or the result has settled. */
+    /** False once the timeout has passed, a queue was full, or the caller has its result. */
     #mayWait: boolean;
     #timeoutTimer: NodeJS.Timeout | undefined;
     #stopObservingSignal: (() => void) | undefined;
-    /** The latest one, which becomes the result if the call gives up. */
+    /** The latest obstacle, which becomes the result if the call gives up. */
     #obstacle: Obstacle | undefined;
-    /** From the first refusal: the call's position in every wait queue that it joins, under any holder id. */
+    /** The call's position in every wait queue that it joins, under any holder id. It dates from the first refusal. */
     #ticket = NEW_TICKET;
     /** Infinity once the call has been admitted to a wait queue, because it is never refused after that. */
     #maxWaiters: number;
-    /** The key to obtain first: the lowest one, until the call starts over with one that was busy. */
-    #firstKey: string;
-    /** For how many milliseconds a multi-key call keeps its earlier keys while it waits for the next one. */
-    #patience = INITIAL_PATIENCE_MS;
-    #patienceExpiries = 0;
-    /** Whether a multi-key call has given its keys up to start over with a busy one. */
-    #hasYielded = false;
 
     constructor(session: Session, request: AcquireRequest) {
         this.#session = session;
         this.#request = request;
-        this.#sortedKeys = request.keys.length === 1 ? request.keys : request.keys.toSorted();
-        this.#firstKey = this.#sortedKeys[0] ?? '';
         this.#waiter = session.waiters.createWaiter();
+        this.#policy = request.keys.length > 1 ? new MultiKeyPolicy(request.keys) : undefined;
         this.#mayWait = request.timeout > 0;
         this.#maxWaiters = request.maxWaiters;
     }
@@ -142,15 +142,19 @@ export class Acquisition implements SessionMember {
         if (!isAdmitted(this.#session, this.#request.context)) this.#end()?.reject(closedError());
     }
 
+    get #onlyKey(): string {
+        return this.#request.keys[0] ?? '';
+    }
+
     async #acquire(): Promise<void> {
         const membership = this.#session.members.add(this);
         try {
             const store = this.#session.store ?? (await this.#session.opened);
-            let result = this.#queuesAtOnce() ? 'blocked' : await this.#attempt((grant) => this.#tryAllKeys(grant));
-            if (result === 'delivered') return;
+            let result = this.#queuesAtOnce() ? BLOCKED : await this.#attempt((grant) => this.#requestAtOnce(grant));
+            if (result.status === 'delivered') return;
             if (this.#mayWait) result = await this.#wait(store);
-            else if (result === 'incomplete') result = await this.#tryAgain();
-            if (result !== 'delivered') this.#giveUp();
+            else if (result.status === 'incomplete') result = await this.#repeatWithoutWaiting(result);
+            if (result.status !== 'delivered') this.#giveUp();
         } catch (error) {
             this.#end()?.reject(error);
         } finally {
@@ -159,11 +163,11 @@ export class Acquisition implements SessionMember {
     }
 
     /**
-     * If another call of this session is waiting for a key, a request that does not queue would be wasted. This call
-     * stays behind one that is still in its first attempt, because a ticket dates from the first refusal.
+     * If another call of this session is waiting for one of the keys, the first attempt is bound to fail, and is skipped.
+     * That overtakes no call that is still in its first attempt, because a ticket dates from the first refusal.
      */
     #queuesAtOnce(): boolean {
-        return this.#mayWait && this.#sortedKeys.some((key) => this.#session.waiters.has(key));
+        return this.#mayWait && this.#request.keys.some((key) => this.#session.waiters.has(key));
     }
 
     /** Fills a new grant, and delivers it to the caller or rolls it back. Rejects only with a permanent error. */
@@ -179,49 +183,21 @@ export class Acquisition implements SessionMember {
         if (outcome.status === 'granted' && grant.isHeld()) {
             this.#grant = undefined;
             this.#end()?.resolve(grant.deliver(this.#request));
-            return 'delivered';
+            return DELIVERED;
         }
-        const isSplitVote = outcome.status === 'contended' && outcome.nextStep === 'try-again';
-        const isIncomplete = isSplitVote || (outcome.status !== 'failed' && grant.grantedKeys.length > 0);
-        this.#rollback = grant.rollBack();
+        const isIncomplete = saysTryAgain(outcome) || (outcome.status !== 'failed' && grant.grantedKeys.length > 0);
+        const rollback = grant.rollBack();
         if (outcome.status === 'granted') this.#recordObstacle(failure(lateGrantError(this.#request.keys, grant.ttl)));
         else if (outcome.status !== 'cancelled') this.#recordObstacle(outcome);
-        return isIncomplete ? 'incomplete' : 'blocked';
+        return isIncomplete ? { status: 'incomplete', rollback } : BLOCKED;
     }
 
     /**
-     * The caller has no time to wait, but must not be told that a free lock is taken.
+     * Sends one request for a key.
      *
-     * The part that an incomplete attempt had may have made a rival give up. So the call starts over with the key that
-     * was refused, and gives up only after an attempt that had nothing. Of several such calls, the last one wins.
+     * @param ticket joins or polls the wait queue at this position. Without it, the call is not queued.
      */
-    async #tryAgain(): Promise<AttemptResult> {
-        const until = monotonicNow() + TRY_TIMEOUT_FACTOR * this.#session.settings.command_timeout;
-        for (;;) {
-            // Until it is rolled back, the previous attempt can be in the way of a rival, or of the next one.
-            const rollbackError = await this.#rollback;
-            if (rollbackError !== undefined) throw rollbackError;
-            // Decided beforehand, so that an attempt during which the process was paused is followed by another.
-            const isLastAttempt = monotonicNow() >= until;
-            if (this.#obstacle?.status === 'contended') this.#firstKey = this.#obstacle.key;
-            const result = await this.#attempt((grant) =>
-                this.#obtainInOrder(grant, (key) => this.#tryKey(grant, key)),
-            );
-            if (result !== 'incomplete' || this.#obstacle?.status === 'failed' || isLastAttempt) return result;
-            await this.#waiter.sleep(Math.random() * MAX_TRY_DELAY_MS);
-        }
-    }
-
-    #tryAllKeys(grant: Grant): Promise<Outcome> {
-        return this.#isMultiKey ? this.#tryKeys(grant) : this.#tryKey(grant, this.#firstKey);
-    }
-
-    /**
-     * Tries once to obtain a key.
-     *
-     * @param ticket joins or polls the wait queue at this position
-     */
-    #tryKey(grant: Grant, key: string, ticket?: number): Promise<Outcome> {
+    #requestKey(grant: Grant, key: string, ticket?: number): Promise<Outcome> {
         if (this.#caller === undefined) return Promise.resolve(CANCELLED);
         grant.holdForAtLeast(this.#request.minHoldTime);
         return grant.acquire(key, ticket, this.#maxWaiters);
@@ -242,6 +218,53 @@ export class Acquisition implements SessionMember {
         this.#obstacle = obstacle;
     }
 
+    // Without waiting
+
+    #requestAtOnce(grant: Grant): Promise<Outcome> {
+        if (this.#policy === undefined) return this.#requestKey(grant, this.#onlyKey);
+        return this.#requestInPipeline(grant, this.#policy.keysInOrder);
+    }
+
+    /** Requests all keys together. It awaits every reply even after an error, because the rollback must follow them. */
+    async #requestInPipeline(grant: Grant, keys: readonly string[]): Promise<Outcome> {
+        const outcomes = await Promise.all(
+            keys.map(async (key) => {
+                const outcome = await this.#requestKey(grant, key).catch(failure);
+                // The call may time out before the other replies arrive.
+                if (outcome.status === 'contended') this.#recordObstacle(outcome);
+                return outcome;
+            }),
+        );
+        const failed = outcomes.find(({ status }) => status === 'failed');
+        return failed ?? outcomes.find(saysTryAgain) ?? outcomes.find(({ status }) => status !== 'granted') ?? GRANTED;
+    }
+
+    /**
+     * Repeats an incomplete attempt for a caller that has no time to wait, but must not be told that a free lock is taken.
+     *
+     * Suppose that two calls each get one of the same two keys. If both gave up, nobody would do the work. So each call
+     * starts over with the key that it was refused, and gives up only after an attempt in which it obtained nothing.
+     * Such an attempt cannot have made a rival give up, so the last of the rivals wins.
+     */
+    async #repeatWithoutWaiting(firstAttempt: IncompleteAttempt): Promise<AttemptResult> {
+        const until = monotonicNow() + TRY_TIMEOUT_FACTOR * this.#session.settings.command_timeout;
+        let previous = firstAttempt;
+        for (;;) {
+            // Until it is rolled back, the previous attempt can be in the way of a rival, or of the next attempt.
+            const rollbackError = await previous.rollback;
+            if (rollbackError !== undefined) throw rollbackError;
+            // Decided beforehand, so that an attempt during which the process was paused is followed by another.
+            const isLastAttempt = monotonicNow() >= until;
+            if (this.#obstacle?.status === 'contended') this.#policy?.yieldTo(this.#obstacle.key);
+            const result = await this.#attempt((grant) =>
+                this.#obtainInOrder(grant, (key) => this.#requestKey(grant, key)),
+            );
+            if (result.status !== 'incomplete' || this.#obstacle?.status === 'failed' || isLastAttempt) return result;
+            previous = result;
+            await this.#waiter.sleep(Math.random() * MAX_TRY_DELAY_MS);
+        }
+    }
+
     // Waiting
 
     /** A single-key call normally needs only one attempt here, which stays in the wait queue until it is granted. */
@@ -251,123 +274,84 @@ export class Acquisition implements SessionMember {
         try {
             await waitAtMost(store.subscribe(clientId), Math.min(MAX_SUBSCRIBE_WAIT_MS, this.#request.timeout / 2));
             for (;;) {
-                if (this.#obstacle?.status === 'failed') await this.#sleepAfter(this.#obstacle);
+                if (this.#obstacle?.status === 'failed') await this.#sleepAfter(this.#obstacle, Infinity);
                 const result = await this.#attempt((grant) =>
-                    this.#isMultiKey ? this.#waitForKeys(grant) : this.#waitForKey(grant, this.#firstKey),
+                    this.#obtainInOrder(grant, (key) => this.#waitByPolicy(grant, key)),
                 );
-                if (result === 'delivered' || !this.#mayWait) return result;
+                if (result.status === 'delivered' || !this.#mayWait) return result;
             }
         } finally {
             telemetry.adjustGauge('acquire.waiting', -1);
         }
     }
 
+    /** Waits for one key within the limits that the multi-key policy sets, and tells the policy how that has ended. */
+    async #waitByPolicy(grant: Grant, key: string): Promise<Outcome> {
+        const limits = this.#policy?.limitsFor(key, monotonicNow()) ?? NO_LIMITS;
+        const result = await this.#waitForKey(grant, key, limits);
+        if (result.status === 'granted' || result.status === 'cancelled') return result;
+        if (result.status === 'expired') this.#policy?.onTimeLimit(key);
+        else this.#policy?.yieldTo(key);
+        return result.obstacle;
+    }
+
     /**
-     * Stays in the wait queue of one key until it is granted, the wait is over, or a new holder id is needed. A
-     * transient error does not end it, because polling under the same holder id resolves the unknown outcome.
-     *
-     * @param until ends the wait earlier than the call's timeout, on the monotonic clock
+     * Stays in the wait queue of one key until the key is granted, or {@link Acquisition.#mustLeaveQueue} says otherwise.
+     * A transient error does not end the wait, because the next poll under the same holder id reveals its outcome.
      */
-    async #waitForKey(grant: Grant, key: string, until = Infinity): Promise<Outcome> {
-        let ticket = this.#ticket;
+    async #waitForKey(grant: Grant, key: string, limits: WaitLimits): Promise<WaitResult> {
         this.#session.waiters.add(key, grant.holderId, this.#waiter);
         try {
             for (;;) {
-                // The key may have become free without a notification, so the timeout is followed by a last poll.
-                const isLastPoll = !this.#mayWait || monotonicNow() >= until;
-                const outcome = await this.#tryKey(grant, key, ticket).catch(failure);
+                // The key may have become free without a notification, so the end of the wait is followed by a last poll.
+                const isLastPoll = !this.#mayWait || monotonicNow() >= limits.until;
+                const outcome = await this.#requestKey(grant, key, this.#ticket).catch(failure);
                 this.#waiter.endTurn(outcome.status === 'granted' || outcome.status === 'contended');
                 if (outcome.status === 'granted' || outcome.status === 'cancelled') return outcome;
                 if (outcome.status === 'contended') {
-                    if (outcome.nextStep === 'give-up') {
-                        this.#mayWait = false;
-                        return outcome;
-                    }
-                    this.#maxWaiters = Infinity;
-                    ticket = outcome.ticket;
-                    // If every call behind a stuck key spent its patience, together they would block their other keys.
-                    if ((outcome.waitersAhead ?? 0) > 0 && key !== this.#firstKey && !this.#hasYielded) return outcome;
+                    if (outcome.nextStep === 'give-up') this.#mayWait = false;
+                    else this.#maxWaiters = Infinity;
                 }
-                if (isLastPoll || this.#needsNewHolderId(grant, outcome)) return outcome;
+                if (isLastPoll || this.#mustLeaveQueue(grant, outcome, limits)) {
+                    const hasExpired = outcome.status === 'contended' && monotonicNow() >= limits.until;
+                    return { status: hasExpired ? 'expired' : 'stopped', obstacle: outcome };
+                }
                 this.#recordObstacle(outcome);
-                await this.#sleepAfter(outcome, until);
+                await this.#sleepAfter(outcome, limits.until);
             }
         } finally {
             this.#session.waiters.remove(key, grant.holderId, this.#waiter);
         }
     }
 
+    /** Whether the attempt ends at this obstacle, although there is time for another poll. */
+    #mustLeaveQueue({ holderId }: Grant, obstacle: Obstacle, limits: WaitLimits): boolean {
+        // Without a majority, the votes that the waiter has collected are in the way. Only a rollback gives them back.
+        if (obstacle.status === 'failed') return isLockError(obstacle.error, 'NO_QUORUM');
+        if (obstacle.nextStep !== 'wait') return true;
+        if (!limits.waitsBehindOthers && (obstacle.waitersAhead ?? 0) > 0) return true;
+        // The holder id says that Redis can count this client's subscriber, but the subscriber has moved to another
+        // server. Under this id, Redis would take the waiter for dead.
+        return !this.#session.store?.isLivenessDetectable && parseHolderId(holderId)?.isLivenessDetectable === true;
+    }
+
     /** Sleeps until the next request is due, a notification arrives, or the wait is over. */
-    async #sleepAfter(obstacle: Obstacle, until = Infinity): Promise<void> {
+    async #sleepAfter(obstacle: Obstacle, until: number): Promise<void> {
         if (!this.#mayWait) return;
         if (obstacle.status === 'failed') return this.#waiter.awaitTurn(outageOf(obstacle.error));
         const wasNotified = await this.#waiter.sleep(Math.min(obstacle.retryIn, timeUntil(until)));
         if (!wasNotified) this.#session.store?.checkSubscription();
     }
 
-    #needsNewHolderId({ holderId }: Grant, obstacle: Obstacle): boolean {
-        // A Redlock waiter can give back the votes that it has collected only by rolling back.
-        if (obstacle.status === 'failed') return isLockError(obstacle.error, 'NO_QUORUM');
-        if (obstacle.nextStep === 'start-over') return true;
-        // The subscriber has moved to another server. Under its current id, the waiter would be treated as dead.
-        return !this.#session.store?.isLivenessDetectable && parseHolderId(holderId)?.isLivenessDetectable === true;
-    }
-
-    // Several keys
-
-    get #isMultiKey(): boolean {
-        return this.#sortedKeys.length > 1;
-    }
-
-    /** Requests all keys in one pipeline. Awaits every reply even after an error, because the rollback must follow them. */
-    async #tryKeys(grant: Grant): Promise<Outcome> {
-        const outcomes = await Promise.all(
-            this.#sortedKeys.map(async (key) => {
-                const outcome = await this.#tryKey(grant, key).catch(failure);
-                // The call may time out before the other replies arrive.
-                if (outcome.status === 'contended') this.#recordObstacle(outcome);
-                return outcome;
-            }),
-        );
-        const failed = outcomes.find(({ status }) => status === 'failed');
-        const split = outcomes.find((outcome) => outcome.status === 'contended' && outcome.nextStep === 'try-again');
-        return failed ?? split ?? outcomes.find(({ status }) => status !== 'granted') ?? GRANTED;
-    }
-
-    /**
-     * Waits for the keys in sorted order and keeps the earlier ones, but only while its patience lasts. The next attempt
-     * then starts with the key that was busy, and holds nothing until it has that. So the call is never a lasting part
-     * of a deadlock, even with callers that nest the same keys in another order.
-     *
-     * Its ticket stays the same, so in time it is the first waiter for every key. And its patience grows, so in time it
-     * outlasts their holders, provided that the length of their holds is bounded.
-     */
-    #waitForKeys(grant: Grant): Promise<Outcome> {
-        return this.#obtainInOrder(grant, async (key) => {
-            if (key === this.#firstKey) return this.#waitForKey(grant, key);
-            const mayWait = key > this.#firstKey || this.#patienceExpiries >= EXPIRIES_BEFORE_REORDERING;
-            const until = mayWait ? monotonicNow() + this.#patience : 0;
-            const outcome = await this.#waitForKey(grant, key, until);
-            if (outcome.status === 'granted') return outcome;
-            this.#firstKey = key;
-            this.#hasYielded = true;
-            if (outcome.status === 'contended' && mayWait && monotonicNow() >= until) {
-                this.#patienceExpiries += 1;
-                // Two calls that yield to each other at the same moment swap their keys, and must not do so again.
-                this.#patience *= 2 - Math.random() / 2;
-            }
-            return outcome;
-        });
-    }
-
-    /** Obtains the first key and then the others in sorted order, and renews the earlier ones meanwhile. */
+    /** Obtains the keys one at a time in the order of the multi-key policy, and renews the earlier ones meanwhile. */
     async #obtainInOrder(grant: Grant, obtainKey: (key: string) => Promise<Outcome>): Promise<Outcome> {
-        for (const key of [this.#firstKey, ...this.#sortedKeys.filter((other) => other !== this.#firstKey)]) {
+        if (this.#policy === undefined) return obtainKey(this.#onlyKey);
+        for (const key of this.#policy.keysInOrder) {
             const outcome = await obtainKey(key);
-            if (outcome.status !== 'granted' || !this.#isMultiKey) return outcome;
+            if (outcome.status !== 'granted') return outcome;
             grant.setRenewing(true);
         }
-        // Only a request can make minHoldTime count from now in Redis.
+        // With `minHoldTime`, another request is always needed, to make that time count from now in Redis.
         if (grant.isFresh() && this.#request.minHoldTime === 0) return GRANTED;
         // A final renewal confirms that the earlier keys are still held, and restarts their TTL.
         grant.holdForAtLeast(this.#request.minHoldTime);
@@ -400,7 +384,7 @@ export class Acquisition implements SessionMember {
         this.#stopWaiting();
         stopTimer(this.#timeoutTimer);
         this.#stopObservingSignal?.();
-        // Even while a request is in flight, or the caller's next try could be refused because of this call.
+        // The rollback does not wait for a request in flight. Otherwise this call could block the caller's next one.
         void this.#grant?.rollBack();
         return caller;
     }
@@ -408,4 +392,8 @@ export class Acquisition implements SessionMember {
 
 function failure(error: unknown): Failure {
     return { status: 'failed', error: error as Error };
+}
+
+function saysTryAgain(outcome: Outcome): boolean {
+    return outcome.status === 'contended' && outcome.nextStep === 'try-again';
 }
