@@ -160,7 +160,7 @@ export class Driver {
      *
      * @param probe the request that shows this for a single server
      */
-    checkHealth(address: string, probe: () => Promise<unknown>): Promise<unknown> {
+    confirmRecovery(address: string, probe: () => Promise<unknown>): Promise<unknown> {
         return isClusterClient(this.#client) ? checkClusterNode(this.#client, address) : probe();
     }
 

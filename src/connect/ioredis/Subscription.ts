@@ -107,7 +107,7 @@ export class Subscription {
     }
 
     /** Pings the server to expose a silently dropped connection. */
-    checkHealth(): void {
+    ping(): void {
         const subscriber = this.#subscriber;
         if (subscriber?.status !== 'ready' || subscriber.commandQueue.length > 0) return;
         subscriber.call('ping').catch(() => undefined);
