@@ -1,6 +1,11 @@
-/* Interprets the error messages of Redis, its proxies, ioredis and Node's sockets. */
+/*
+ * Interprets the error messages of Redis, its proxies, ioredis and Node's sockets.
+ *
+ * A message can quote a name that the application has chosen, such as a user called `api-key-service` or a host called
+ * `certificates`. So every pattern in this file is matched against `wordingOf(error)`, which leaves those names out.
+ */
 import { isNativeError } from 'node:util/types';
-import { errorCode, isProgrammingError, serverError } from '../errors';
+import { errorCode, isLockError, isProgrammingError, reasonOf, serverError } from '../errors';
 import type { LockError } from '../errors';
 
 /** What a failed request implies for sending it again. */
@@ -22,6 +27,22 @@ export type ConnectionPhase = 'opening' | 'reopening' | 'open';
 
 /** The cause that is reported when a connection ends without an error. */
 export const UNEXPLAINED_CLOSE = 'the connection was closed';
+
+/** Each place where a message can contain a name, and what remains of it. They are applied in this order. */
+const NAMES: readonly (readonly [pattern: RegExp, replacement: string])[] = [
+    // The keys and other arguments of a command that the server does not know.
+    [/,? with args beginning with.*/s, ''],
+    // The user whom an ACL has denied something. The name of a user can contain anything but a space.
+    [/\b(User|NOPERM) [^ ]+ has no /, '$1 has no '],
+    // A key, a channel or a file in quotes. It can contain quotes itself, so this extends to the last one.
+    [/(?<!unknown command)[ =](['"`]).*\1(?!\w)/s, ''],
+    // The host or the socket path in an error of Node.js. The broadcast address is our own marker of an unknown node.
+    [/\b((?:connect|getaddrinfo|query[A-Z]\w*) E[A-Z_]+) (?!255\.255\.255\.255:\d).*/s, '$1'],
+    // The host that a certificate does not cover, and the hosts that it does.
+    [/(certificate's altnames): .*/s, '$1'],
+    // The target of a redirection.
+    [/\b((?:MOVED|ASK) \d+) .*/s, '$1'],
+];
 
 /** The messages with which ioredis rejects pending commands. The cause is reported separately, in an event. */
 const CONNECTION_CLOSED =
@@ -55,8 +76,7 @@ const BAD_DATABASE = /DB index|SELECT is not allowed/;
 const FORBIDDEN_IN_SCRIPT = /not allowed (from|in) (lua )?script|unknown (\w+ )?command called from/i;
 /** Alibaba Cloud checks the text of a script, and accepts no variable as a key. */
 const LITERAL_KEYS_DEMANDED = /bad lua script for redis cluster/;
-/** Excludes DNS errors, which quote the host name. */
-const BAD_CERTIFICATE = /^(?!.*getaddrinfo).*(certificate|altnames|unknown ca)/is;
+const BAD_CERTIFICATE = /certificate|altnames|unknown ca/i;
 
 /** Failures that persist until someone changes the configuration or the data. */
 const PERMANENT = [
@@ -110,40 +130,41 @@ export function stallError(timeoutMs: number, option: 'command_timeout' | 'conne
 
 /** Decides whether and when a request can be sent again. */
 export function failureKind(error: unknown): FailureKind {
-    const message = messageOf(error);
-    if (message.startsWith('NOSCRIPT')) return 'script-missing';
-    if (isConnectionClosed(error) || BACKEND_LOST.test(message)) return 'disconnected';
-    return isReadOnlyReply(error) || REDIRECTION_LIMIT.test(message) ? 'rerouted' : 'final';
+    const wording = wordingOf(error);
+    if (wording.startsWith('NOSCRIPT')) return 'script-missing';
+    if (isConnectionClosed(error) || BACKEND_LOST.test(wording)) return 'disconnected';
+    return isReadOnlyReply(error) || REDIRECTION_LIMIT.test(wording) ? 'rerouted' : 'final';
 }
 
 /** Tests whether the server has certainly not executed a script that failed. */
 export function wasRefusedUnexecuted(error: unknown): boolean {
-    return UNEXECUTED.test(messageOf(error));
+    return UNEXECUTED.test(wordingOf(error));
 }
 
 /** Tests whether an error only says that the connection is gone, without the reason. */
 export function isConnectionClosed(error: unknown): boolean {
-    return CONNECTION_CLOSED.test(messageOf(error).replace(REDIRECTION_LIMIT, ''));
+    return CONNECTION_CLOSED.test(wordingOf(error).replace(REDIRECTION_LIMIT, ''));
 }
 
 /** Tests whether a classified error says no more than that the socket broke. */
-export function isUnexplainedDisconnect({ message }: Error): boolean {
-    return message.includes(UNEXPLAINED_CLOSE) || /ECONNRESET|EPIPE/.test(message);
+export function isUnexplainedDisconnect(error: Error): boolean {
+    const wording = wordingOf(error);
+    return wording.includes(UNEXPLAINED_CLOSE) || /ECONNRESET|EPIPE/.test(wording);
 }
 
 /** Tests whether an ACL denies a key, as opposed to a command. */
 export function isKeyForbidden(error: unknown): boolean {
-    return /NOPERM.*\bkeys?\b/.test(messageOf(error));
+    return /NOPERM.*\bkeys?\b/.test(wordingOf(error));
 }
 
 /** Tests whether an error concerns only one key, which the user may not access or which is not a string. */
 export function isKeyUnreadable(error: unknown): boolean {
-    return isKeyForbidden(error) || messageOf(error).includes('WRONGTYPE');
+    return isKeyForbidden(error) || wordingOf(error).includes('WRONGTYPE');
 }
 
 /** Tests whether a write has reached a replica. */
 export function isReadOnlyReply(error: unknown): boolean {
-    return messageOf(error).includes('READONLY');
+    return wordingOf(error).includes('READONLY');
 }
 
 /** Tests whether an error is a reply from the server, as opposed to a failure of the connection. */
@@ -153,34 +174,35 @@ export function isReplyError(error: unknown): boolean {
 
 /** Converts an error of ioredis into a lock error that names the address, the cause and a remedy. */
 export function classifyFailure(error: unknown, address: string, phase: ConnectionPhase): LockError {
-    const reason = describe(error);
+    const wording = describe(wordingOf(error));
     // Credentials or certificates that used to work are being rotated, and each connection attempt reads them again.
-    const isRotation = phase === 'open' && (BAD_CREDENTIALS.test(reason) || BAD_CERTIFICATE.test(reason));
+    const isRotation = phase === 'open' && (BAD_CREDENTIALS.test(wording) || BAD_CERTIFICATE.test(wording));
     // The topology has proved right, so a redirection ends with the failover or the migration that causes it.
-    const isRerouting = phase !== 'opening' && REDIRECTION.test(reason);
+    const isRerouting = phase !== 'opening' && REDIRECTION.test(wording);
     const isOutage = isRotation || isRerouting;
-    const isPermanent = isProgrammingError(error) || PERMANENT.some((pattern) => pattern.test(reason));
+    const isPermanent = isProgrammingError(error) || PERMANENT.some((pattern) => pattern.test(wording));
     const isTransient = isOutage || !isPermanent;
-    const isRefusal = isReplyError(error) && !isOutage && !UNAVAILABLE.test(reason) && !BACKEND_LOST.test(reason);
+    const isRefusal = isReplyError(error) && !isOutage && !UNAVAILABLE.test(wording) && !BACKEND_LOST.test(wording);
 
-    let hint = HINTS.find(([pattern]) => pattern.test(reason))?.[1];
+    let hint = HINTS.find(([pattern]) => pattern.test(wording))?.[1];
     if (isRerouting) hint = 'if this outlasts a failover, see options.topology';
-    if (phase !== 'open' && POSSIBLE_TLS_MISMATCH.test(reason)) hint ??= TLS_HINT;
+    if (phase !== 'open' && POSSIBLE_TLS_MISMATCH.test(wording)) hint ??= TLS_HINT;
     // Services word their restrictions in many ways.
     if (phase === 'opening' && isRefusal && isTransient) hint ??= REQUIREMENTS_HINT;
     // The client's own connect timeout also covers a TLS handshake that is never answered.
-    if (phase !== 'open' && reason.includes('ETIMEDOUT')) hint = `${hint}, and ${TLS_HINT}`;
+    if (phase !== 'open' && wording.includes('ETIMEDOUT')) hint = `${hint}, and ${TLS_HINT}`;
 
+    const reason = describe(messageOf(error));
     const summary = isRefusal ? 'rejected the request' : 'is unavailable';
     const predicate = `${summary}: ${reason}${hint === undefined ? '' : ` (${hint})`}`;
     return serverError(isRefusal ? 'SERVER_REFUSED' : 'CONNECTION_FAILED', address, predicate, { reason, isTransient });
 }
 
 /** Returns the cause without secrets, and without the names of ioredis options that users cannot set. */
-function describe(error: unknown): string {
-    if (isConnectionClosed(error)) return UNEXPLAINED_CLOSE;
+function describe(message: string): string {
+    if (isConnectionClosed(message)) return UNEXPLAINED_CLOSE;
     return (
-        messageOf(error)
+        message
             // An "unknown command" reply echoes the arguments, which for AUTH include the password.
             .replace(/,? with args beginning with.*/s, '')
             // The server rejected the connection before the first request.
@@ -192,9 +214,26 @@ function describe(error: unknown): string {
     );
 }
 
+/** Returns what an error of ioredis or a classified error says, without any user, key, channel, host or path. */
+function wordingOf(error: unknown): string {
+    return causesOf(error).map(withoutNames).join(', ');
+}
+
+function withoutNames(message: string): string {
+    return NAMES.reduce((text, [pattern, replacement]) => text.replace(pattern, replacement), message);
+}
+
 function messageOf(error: unknown): string {
-    if (!isNativeError(error)) return String(error);
+    return causesOf(error).join(', ');
+}
+
+/** Returns the message of an error, or one message for each of its parts. */
+function causesOf(error: unknown): string[] {
+    if (isLockError(error)) {
+        return [reasonOf(error).replace(`Redis at ${error.details?.getAsNullableString('address')} `, '')];
+    }
+    if (!isNativeError(error)) return [String(error)];
     // Node reports a host name with several addresses as an AggregateError that has no message.
-    if ('errors' in error && Array.isArray(error.errors)) return error.errors.map(messageOf).join(', ');
-    return error.message || errorCode(error) || error.name;
+    if ('errors' in error && Array.isArray(error.errors)) return error.errors.flatMap(causesOf);
+    return [error.message || errorCode(error) || error.name];
 }

@@ -114,6 +114,22 @@ suite('A server that restricts scripts', () => {
             await assertRefused(server.settings, /\btime\b.*ACL permissions/i);
         });
 
+        test('if an ACL denies scripts to a user whose name contains "key"', async () => {
+            const server = await RedisServer.start();
+            await server.client.call(
+                'acl',
+                'setuser',
+                'api-key-service',
+                'on',
+                '>secret',
+                '~*',
+                '+@all',
+                '-@scripting',
+            );
+            const credential = { 'credential.username': 'api-key-service', 'credential.password': 'secret' };
+            await assertRefused({ ...server.settings, ...credential }, /ACL permissions/);
+        });
+
         for (const [reply, remedy] of [
             ['ERR This Redis command is not allowed from script', /must allow TIME in scripts/],
             ['ERR bad lua script for redis cluster, keys must come from the KEYS array', /script_check_enable to 0/],
