@@ -1,5 +1,6 @@
 import type { Settings } from '../config/settings';
 import { serverError } from '../errors';
+import { outsideCallerContext } from '../util/asyncContext';
 import { monotonicNow, sleep, yieldToEventLoop } from '../util/time';
 import { classifyFailure, failureKind, isReplyError } from './failures';
 import type { Driver, Primary } from './ioredis/Driver';
@@ -91,7 +92,7 @@ export class ReplicaAcknowledger {
         if (queue.next === undefined) {
             queue.next = queue.inFlight.then(yieldToEventLoop).then(() => {
                 queue.next = undefined;
-                return this.#sendWait(primary, socket, queue);
+                return outsideCallerContext(() => this.#sendWait(primary, socket, queue));
             });
             queue.inFlight = queue.next.catch(() => undefined);
         }

@@ -18,6 +18,7 @@ import type {
 import { loggerListener } from './PlainLogger';
 import type { PlainLogger } from './PlainLogger';
 import { ToolkitListener } from './ToolkitListener';
+import { outsideCallerContext } from '../util/asyncContext';
 import { monotonicNow, startTimer } from '../util/time';
 
 /** The toolkit's counters cannot ask for a value, so `lease.oldest_age` is published this often while it grows. */
@@ -253,14 +254,16 @@ export class Telemetry {
     #scheduleAgeUpdate(): void {
         if (this.#isAgeUpdateScheduled) return;
         this.#isAgeUpdateScheduled = true;
-        startTimer(AGE_INTERVAL_MS, () => {
-            this.#isAgeUpdateScheduled = false;
-            const now = monotonicNow();
-            let age = 0;
-            for (const { startedAt } of this.#renewedHolds) age = Math.max(age, now - startedAt);
-            this.#setGauge('lease.oldest_age', Math.round(age));
-            if (this.#renewedHolds.size > 0) this.#scheduleAgeUpdate();
-        });
+        outsideCallerContext(() => startTimer(AGE_INTERVAL_MS, () => this.#updateAge()));
+    }
+
+    #updateAge(): void {
+        this.#isAgeUpdateScheduled = false;
+        const now = monotonicNow();
+        let age = 0;
+        for (const { startedAt } of this.#renewedHolds) age = Math.max(age, now - startedAt);
+        this.#setGauge('lease.oldest_age', Math.round(age));
+        if (this.#renewedHolds.size > 0) this.#scheduleAgeUpdate();
     }
 
     // Elections

@@ -1,3 +1,4 @@
+import { outsideCallerContext } from './asyncContext';
 import { LinkedList } from './LinkedList';
 import type { ListNode } from './LinkedList';
 import { monotonicNow, startTimer } from './time';
@@ -53,13 +54,14 @@ export class RetryScheduler {
      * @returns a node whose removal cancels the retry
      */
     add(outage: string, retry: Retry): ListNode<Retry> {
-        let retries = this.#retriesByOutage.get(outage);
-        if (retries === undefined) {
-            retries = new LinkedList();
-            this.#retriesByOutage.set(outage, retries);
-            void this.#run(outage, retries);
-        }
-        return retries.add(retry);
+        return (this.#retriesByOutage.get(outage) ?? this.#start(outage)).add(retry);
+    }
+
+    #start(outage: string): LinkedList<Retry> {
+        const retries = new LinkedList<Retry>();
+        this.#retriesByOutage.set(outage, retries);
+        void outsideCallerContext(() => this.#run(outage, retries));
+        return retries;
     }
 
     async #run(outage: string, retries: LinkedList<Retry>): Promise<void> {

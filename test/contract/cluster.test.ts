@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import { Cluster } from 'ioredis';
@@ -6,12 +7,14 @@ import type { RedisLock } from '../../src';
 import { blocksOf, read } from '../docs/pages';
 import { WaiterGroup } from '../support/WaiterGroup';
 import { APPEND, assertAbandonedRequestIsDiscarded, openConnection } from '../support/connections';
+import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { recordClients } from '../support/recordClients';
 import { RedisCluster } from '../support/RedisCluster';
 import type { RedisServer } from '../support/RedisServer';
 import { assertRejects } from '../support/assertRejects';
+import { recordSocketContexts } from '../support/socketContexts';
 import { waitFor } from '../support/waitFor';
 import { lockContract } from './lockContract';
 import { clientContract, rotationContract, scriptCacheContract } from './connectionContract';
@@ -43,6 +46,16 @@ suite('Cluster', () => {
             await waitFor(() => connection.isSubscribed);
             assert.isFalse(connection.isLivenessDetectable);
         }
+    });
+
+    test('connects to a node outside the async context of the request that needs it', async () => {
+        const { connection } = await openConnection(cluster.settings);
+        const requests = new AsyncLocalStorage<string>();
+        afterTest(() => requests.disable());
+        const socketContexts = recordSocketContexts(requests);
+        await requests.run('first', () => Promise.all(connection.primaries().map((node) => node.call('ping'))));
+        assert.isNotEmpty(socketContexts);
+        assert.notInclude(socketContexts, 'first');
     });
 
     test('rejects keys whose braces do not form a hash tag', async () => {

@@ -1,5 +1,6 @@
 import { formatAddress } from '../../config/Endpoint';
 import type { LockError } from '../../errors';
+import { outsideCallerContext } from '../../util/asyncContext';
 import { Backoff } from '../../util/retry';
 import { startTimer, stopTimer } from '../../util/time';
 import type { Script } from '../Script';
@@ -167,7 +168,9 @@ export class Driver {
     /** Subscribes to the driver's only channel. Idempotent. Resolves after the first attempt, and never rejects. */
     async subscribe(channel: string, onMessage: MessageHandler): Promise<void> {
         if (this.#isClosed) return;
-        this.#subscription ??= new Subscription(channel, onMessage, this.#client, () => this.#createSubscriber());
+        this.#subscription ??= outsideCallerContext(
+            () => new Subscription(channel, onMessage, this.#client, () => this.#createSubscriber()),
+        );
         await this.#subscription.firstAttempt;
     }
 

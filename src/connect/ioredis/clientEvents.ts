@@ -1,5 +1,6 @@
 /* Translates the events of standalone, Sentinel and Cluster clients into one vocabulary. */
 import { errorCode } from '../../errors';
+import { outsideCallerContext } from '../../util/asyncContext';
 import { isConnectionClosed, UNEXPLAINED_CLOSE } from '../failures';
 import { slotOwners } from './hashSlots';
 import { isClusterClient } from './RedisClient';
@@ -105,6 +106,7 @@ function observeNode(node: NodeClient, address: string, events: ClientEvents, is
 }
 
 function observeCluster(cluster: ClusterClient, address: string, events: ClientEvents): void {
+    connectOutsideCallerContext(cluster);
     // The Cluster's own errors only summarize the errors of its nodes.
     cluster.on('error', () => undefined);
     cluster.on('node error', (error: Error, nodeAddress: string) => {
@@ -137,6 +139,16 @@ function observeCluster(cluster: ClusterClient, address: string, events: ClientE
                 false,
             );
         }
+    });
+}
+
+/** A Cluster connects to a node when a request first needs that node, and a failed request can refresh the slot map. */
+function connectOutsideCallerContext(cluster: ClusterClient): void {
+    const refreshSlotsCache = cluster.refreshSlotsCache.bind(cluster);
+    cluster.refreshSlotsCache = (callback) => outsideCallerContext(() => refreshSlotsCache(callback));
+    cluster.on('+node', (node: NodeClient) => {
+        const connect = node.connect.bind(node);
+        node.connect = () => outsideCallerContext(connect);
     });
 }
 
