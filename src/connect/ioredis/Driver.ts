@@ -6,6 +6,8 @@ import { startTimer, stopTimer } from '../../util/time';
 import type { Script } from '../Script';
 import { checkClusterNode, clusterAddressOf, observeClient } from './clientEvents';
 import type { ClientEvents } from './clientEvents';
+import { createEvalsha } from './evalsha';
+import type { Evalsha } from './evalsha';
 import { hashSlotOf, KeyFinder, readSlotOwners } from './hashSlots';
 import { verifyClient } from './internals';
 import { isClusterClient } from './RedisClient';
@@ -41,6 +43,7 @@ export class Driver {
     readonly #refreshOptions: () => void;
     /** Under load, combines commands into fewer socket writes. It does not change their order. */
     readonly #batcher: WriteBatcher | undefined;
+    readonly #evalsha: Evalsha;
     readonly #keyFinder = new KeyFinder();
     #stallDetector: StallDetector | undefined;
     #subscription: Subscription | undefined;
@@ -67,6 +70,7 @@ export class Driver {
             if (!this.#isClosed) refreshOptions?.();
         };
         this.#batcher = isClusterClient(client) ? undefined : new WriteBatcher(client);
+        this.#evalsha = createEvalsha(client);
     }
 
     get isReady(): boolean {
@@ -119,7 +123,7 @@ export class Driver {
     /** Runs a script from the server's cache. */
     evalsha({ sha }: Script, keys: readonly string[], args: readonly Argument[]): Promise<unknown> {
         this.#batcher?.beforeWrite();
-        return this.#client.evalsha(sha, keys.length, ...keys, ...args);
+        return this.#evalsha(sha, keys, args);
     }
 
     /** Uploads and runs a script. Unlike SCRIPT LOAD, this reaches the shard of the keys. */

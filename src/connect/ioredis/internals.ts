@@ -4,6 +4,9 @@
  * Any update may remove a private member, and most of our uses would then stop silently. So `open` verifies each one
  * in PRIVATE_MEMBERS that its topology needs, and the TCP handle of a TLS socket.
  *
+ * `sendCommand` and `Command#args` only make requests faster. If `canAssignArguments` finds that they have changed, the
+ * lock uses the public `evalsha` method instead.
+ *
  * The following cannot be verified at run time. Only the tests of the features in parentheses notice a change:
  *
  * - `Redis#prevCondition` exists only while a client reconnects (`select` on an application's client).
@@ -17,6 +20,7 @@
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import { Command } from 'ioredis';
 import { badOption } from '../../errors';
 import type { LockError } from '../../errors';
 import { isClusterClient } from './RedisClient';
@@ -77,6 +81,13 @@ export function verifyClient(client: RedisClient, onMissing: (error: LockError) 
         requireMember(client, 'commandQueue');
         client.on('connect', () => reporting(() => verifySocket(client)));
     }
+}
+
+/** Whether the client can send a command whose arguments were assigned after its construction. */
+export function canAssignArguments(client: object): boolean {
+    const command = new Command('get');
+    command.args = ['key'];
+    return isFunction(Reflect.get(client, 'sendCommand')) && command.getKeys()[0] === 'key';
 }
 
 /** Returns the TCP connection below a TLS socket, which Node.js does not expose. */

@@ -117,6 +117,19 @@ suite('An update of ioredis', () => {
         await OPENERS['a standalone server'](modules);
     });
 
+    for (const [member, pattern] of [
+        ['args', /(?<=\.)args\b(?<!\.\.\.args)/g],
+        ['sendCommand', /\bsendCommand\b/g],
+    ] as const) {
+        test(`the lock still works if ioredis renames ${member}, which only makes requests faster`, async () => {
+            const lock = new (loadEdited('ioredis', pattern, 'renamed').RedisLock)();
+            lock.configure(toConfig(redis.settings));
+            afterTest(() => lock.close(null));
+            await lock.open(null);
+            assert.strictEqual(await lock.withLock(null, member, () => redis.client.exists(member)), 1);
+        });
+    }
+
     test('a Sentinel is reached through TLS even if ioredis no longer calls connectToSentinel', async () => {
         const TLS_HANDSHAKE_RECORD = 0x16;
         const sentinel = createServer();
