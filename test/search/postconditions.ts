@@ -34,7 +34,12 @@ export const POSTCONDITIONS = {
         ),
 
     'a script makes nobody a holder but its caller and the waiters': (run) =>
-        newHolders(run).every((holderId) => holderId === run.request.holderId || run.before.waiters.includes(holderId)),
+        newHolders(run).every((holderId) => {
+            const { before, request } = run;
+            // A waiter whose reservation was deleted with the lock key is still first, and can receive a handoff.
+            const standsBy = before.standby?.holderId === holderId && before.queueScore(holderId) !== 0;
+            return holderId === request.holderId || before.waiters.includes(holderId) || standsBy;
+        }),
 
     'a new holder is within its own limit': (run) =>
         newHolders(run).every((holderId) => {
