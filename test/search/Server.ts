@@ -7,7 +7,7 @@ import {
     RENEW_ACQUIRED,
     TRANSFER,
 } from '../../src/store/redis/scripts';
-import { FakeRedis } from '../simulation/FakeRedis';
+import { FakeRedis, WRITE_COMMANDS } from '../simulation/FakeRedis';
 import type { Reply } from '../simulation/lua';
 import { MemoizedScript } from './MemoizedScript';
 import type { Edit } from './mutants';
@@ -88,7 +88,9 @@ export class Server {
     #execute(before: ServerState, request: Request, gracePeriod: number): Run {
         const { entries, graceLeft, deadClients } = before.data;
         const messages: string[] = [];
+        let firstWrite: string | undefined;
         const call = (command: string, ...args: string[]): Reply => {
+            if (WRITE_COMMANDS.has(command)) firstWrite ??= command;
             // Redis reports whole seconds. This is the highest uptime that it can report, one second too much at most.
             if (command === 'info') return `uptime_in_seconds:${Math.ceil((GRACE_PERIOD_MS + 1 - graceLeft) / 1000)}`;
             if (command !== 'publish') return this.#redis.call(command, ...args);
@@ -105,7 +107,16 @@ export class Server {
         const reply = this.#scripts.get(request.script)?.run(call, keys, args.map(String)) ?? null;
         const after = this.stateOf({ ...before.data, entries: this.#redis.snapshot() });
         const nowMicros = NOW_MS * 1000 + this.#micros;
-        return { before, request, after, reply, messages, nowMicros, hasWritten: this.#redis.offset > offset };
+        return {
+            before,
+            request,
+            after,
+            reply,
+            messages,
+            nowMicros,
+            firstWrite,
+            hasWritten: this.#redis.offset > offset,
+        };
     }
 }
 

@@ -66,6 +66,16 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
         mix: [EXCLUSIVE, SEMAPHORE, SEMAPHORE],
         features: ['deleted lock key', 'short TTLs'],
     },
+    'claim-refused-at-maxmemory': {
+        edits: [
+            [
+                "    redis.call('zrem', queueKey, holderId)\n    recordAcquisition(holderId)",
+                'recordAcquisition(holderId)',
+            ],
+        ],
+        violates: 'only a new lock is refused at maxmemory',
+        mix: [EXCLUSIVE, SHARED],
+    },
 
     // Safety
 
@@ -75,7 +85,7 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
         mix: THREE,
     },
     'repeated-request-shortens-lease': {
-        edits: [['else ttl = math.max(ttl, remaining) end', 'else ttl = ttl - 1 end']],
+        edits: [['    ttl = math.max(ttl, remaining)\n', 'ttl = ttl - 1\n']],
         violates: 'Redis keeps every valid lease until its deadline',
         mix: [EXCLUSIVE],
         features: ['repeated requests'],
@@ -112,7 +122,7 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
         mix: [EXCLUSIVE],
     },
     'claim-keeps-reservation-ttl': {
-        edits: [['then recordAcquisition(holderId) else ttl =', 'then recordAcquisition(holderId) end do ttl =']],
+        edits: [['recordAcquisition(holderId)\nelse', 'recordAcquisition(holderId) end do']],
         violates: 'ACQUIRE grants the TTL, and shortens nothing but a reservation',
         mix: [EXCLUSIVE, SHARED],
         features: ['short TTLs'],

@@ -17,6 +17,8 @@ export interface Run<Kind extends Request = Request> {
     readonly messages: readonly string[];
     readonly nowMicros: number;
     readonly hasWritten: boolean;
+    /** The name of the first write command, whether or not it has changed anything. */
+    readonly firstWrite: string | undefined;
 }
 
 type Postcondition = (run: Run) => boolean;
@@ -88,6 +90,9 @@ export const POSTCONDITIONS = {
 
     'a successful request writes': ({ request: { script }, reply, hasWritten }) =>
         hasWritten || !isSuccess(reply) || script === 'RELEASE',
+
+    'only a new lock is refused at maxmemory': ({ before, firstWrite }) =>
+        (firstWrite !== 'set' && firstWrite !== 'zadd') || before.lockValue === undefined,
 
     'every key expires, and only the queue and the standby outlast the lock': ({ after }) => {
         if (KEYS.some((key) => after.ttlOf(key) === Infinity)) return false;

@@ -15,7 +15,7 @@ export type Snapshot = ReadonlyMap<string, Entry>;
 /** A new server is well past any grace period. */
 const INITIAL_UPTIME_MS = 3_600_000;
 
-const WRITE_COMMANDS = new Set(['del', 'pexpire', 'set', 'zadd', 'zrem', 'zremrangebyscore']);
+export const WRITE_COMMANDS = new Set(['del', 'pexpire', 'set', 'zadd', 'zrem', 'zremrangebyscore']);
 
 /** An in-memory Redis with an injected clock. It supports ASCII strings and the commands that the lock uses. */
 export class FakeRedis {

@@ -17,8 +17,8 @@
  *
  * Rules for changing the scripts:
  *
- * - Renewals, releases and handoffs must work at `maxmemory`. So their first write must be one that Redis allows there,
- *   such as ZREM, after which it allows the others. Only a new lock may be refused.
+ * - Renewals, releases, handoffs and claims must work at `maxmemory`. So their first write must be one that Redis allows
+ *   there, such as ZREM, after which it allows the others. Only a new lock may be refused.
  * - After HELPERS, write the lock key only through setLock, which keeps the cached value up to date.
  * - Pass large numbers to commands as numbers. Concatenating them to a string loses digits.
  * - A successful acquire, transfer or renewal must always write, or a following WAIT has nothing to wait for.
@@ -352,7 +352,13 @@ if remaining <= 0 then
 end
 
 -- Claiming a reservation sets the TTL. Any other request repeats an earlier one, and must not shorten the lease.
-if hasReservation(holderId) then recordAcquisition(holderId) else ttl = math.max(ttl, remaining) end
+if hasReservation(holderId) then
+    -- The grant repeats this, but at maxmemory it must be the first write.
+    redis.call('zrem', queueKey, holderId)
+    recordAcquisition(holderId)
+else
+    ttl = math.max(ttl, remaining)
+end
 grant(holderId, ttl)
 if sharedLimitOf(holderId) then
     reserveForNextWaiters(1)

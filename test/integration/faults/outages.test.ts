@@ -165,6 +165,16 @@ suite('Outages', () => {
             assert.isTrue(await (await waiter).release());
         });
 
+        test('a waiter can claim its reservation', async () => {
+            const writer = await lock.acquire(null, 'key');
+            const reader = lock.acquire(null, 'key', { mode: 'shared' });
+            await waitForWaiters(lock, 'key', 1);
+            await setMaxMemory(1);
+            await writer.release();
+            await reader;
+            assert.notInclude(await redis.client.info('errorstats'), 'OOM');
+        });
+
         test('existing locks can still be awaited, renewed, released and handed over', async () => {
             const waiters = await WaiterGroup.enqueue([lock], 'key', 5);
             const permit = await lock.acquire(null, 'semaphore', { permits: 2 });
