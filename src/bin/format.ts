@@ -21,6 +21,14 @@ export function formatHolders(holders: readonly LockHolder[]): string {
     return formatTable([['HOLDER', 'HELD', ...CALLER_HEADERS], ...rows]);
 }
 
+/** A later version may add members to the holders of a shared lock or semaphore. Their text is never displayed. */
+export function formatUnreadableMembers(count: number): string {
+    return (
+        `Further entries of this lock that this version cannot read: ${count}.\n` +
+        'Each takes a permit until it expires. Once no other holder is left, "release --force" removes them.'
+    );
+}
+
 export function formatWaiters(waiters: readonly LockWaiter[]): string {
     const rows = waiters.map((waiter, index) => [
         String(index + 1),
