@@ -51,7 +51,10 @@ export interface LockHolder {
     readonly acquiredAt: Date;
 }
 
-/** A value that this package did not write: another library's lock, or application data. It is never revealed. */
+/**
+ * A value that this package did not write: another library's lock, or application data. It is never revealed. Among the
+ * holders of a shared lock or semaphore, it is an entry that this version cannot read, and it takes one permit.
+ */
 export interface ForeignHolder {
     readonly foreign: true;
 }

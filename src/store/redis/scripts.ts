@@ -8,6 +8,7 @@
  *                        A negative score marks a reservation, and is its negated expiry time in ms.
  *   KEYS[3]  holdersKey  The holders of a shared lock or semaphore: a sorted set scored by expiry time in ms. It counts
  *                        only while the lock key has SHARED_VALUE. Otherwise it is left over from a deleted lock key.
+ *                        A later version may add members that are not holder ids, and each must take a permit.
  *   KEYS[4]  standbyKey  `<nonce> <TTL> <holder id>` of the first waiter, for STANDBY_TTL_MS after its last poll.
  *   KEYS[5]  acquiredKey The holders that had to wait: a sorted set scored by the time of their grant in ms. Also, scored
  *                        RETAINED_MARK, a holder whose released lock is retained. It expires with the lock key, and
