@@ -32,7 +32,8 @@ export const NO_LIMITS: WaitLimits = { until: Infinity, waitsBehindOthers: true 
  * 2. It requests the further keys in sorted order. It waits for each of them for a limited time, called its patience.
  * 3. If it does not get a further key, it yields: it releases all its keys, and starts over at step 1 with that key as
  *    its first. Yielding ends any deadlock.
- * 4. Each time the patience runs out, it grows.
+ * 4. Each time the patience runs out, it grows: to nearly twice what it was, or to nearly the time that the call has
+ *    waited so far, whichever is more.
  *
  * The call is served in the end, for two reasons. It keeps its ticket, so in time it is the first waiter for every key.
  * And its patience in time exceeds the longest hold of the other callers, unless their holds grow without bound.
@@ -41,13 +42,18 @@ export const NO_LIMITS: WaitLimits = { until: Infinity, waitsBehindOthers: true 
  */
 export class MultiKeyPolicy {
     readonly #sortedKeys: readonly string[];
+    readonly #startedAt: number;
     #firstKey: string;
     #patience = INITIAL_PATIENCE_MS;
     #patienceExpiries = 0;
     #hasYielded = false;
 
-    /** @param keys at least two distinct keys, in any order */
-    constructor(keys: readonly string[]) {
+    /**
+     * @param keys at least two distinct keys, in any order
+     * @param startedAt when the call began
+     */
+    constructor(keys: readonly string[], startedAt: number) {
+        this.#startedAt = startedAt;
         this.#sortedKeys = keys.toSorted();
         this.#firstKey = this.#sortedKeys[0] ?? '';
     }
@@ -76,10 +82,14 @@ export class MultiKeyPolicy {
     }
 
     /** As {@link MultiKeyPolicy.yieldTo}, for a key that was still busy at the time that its limits set. */
-    onTimeLimit(key: string): void {
+    onTimeLimit(key: string, now: number): void {
         // A single request for a key out of order has not used any patience.
         if (this.#mayWaitFor(key)) {
             this.#patienceExpiries += 1;
+            // Each new attempt costs up to one hold of the other callers. Beside holds of 8 s, doubling from 100 ms
+            // would take seven attempts, which is longer than the default timeout. The time that the call has waited so
+            // far shows how long those holds are.
+            this.#patience = Math.max(this.#patience, (now - this.#startedAt) / 2);
             // Two calls that yield to each other at the same moment swap their keys. The random factor keeps them from
             // doing so again and again.
             this.#patience *= 2 - Math.random() / 2;
