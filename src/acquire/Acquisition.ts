@@ -167,6 +167,8 @@ export class Acquisition implements SessionMember {
      * That overtakes no call that is still in its first attempt, because a ticket dates from the first refusal.
      */
     #queuesAtOnce(): boolean {
+        // In an outage, the first attempt shows a multi-key call which key to wait for.
+        if (this.#policy !== undefined && !this.#session.isConnected) return false;
         return this.#mayWait && this.#request.keys.some((key) => this.#session.waiters.has(key));
     }
 
@@ -222,11 +224,12 @@ export class Acquisition implements SessionMember {
 
     #requestAtOnce(grant: Grant): Promise<Outcome> {
         if (this.#policy === undefined) return this.#requestKey(grant, this.#onlyKey);
-        return this.#requestInPipeline(grant, this.#policy.keysInOrder);
+        return this.#requestInPipeline(grant, this.#policy);
     }
 
     /** Requests all keys together. It awaits every reply even after an error, because the rollback must follow them. */
-    async #requestInPipeline(grant: Grant, keys: readonly string[]): Promise<Outcome> {
+    async #requestInPipeline(grant: Grant, policy: MultiKeyPolicy): Promise<Outcome> {
+        const keys = policy.keysInOrder;
         const outcomes = await Promise.all(
             keys.map(async (key) => {
                 const outcome = await this.#requestKey(grant, key).catch(failure);
@@ -236,6 +239,8 @@ export class Acquisition implements SessionMember {
             }),
         );
         const failed = outcomes.find(({ status }) => status === 'failed');
+        // The call waits for the end of an outage with the affected key, and leaves its other keys alone meanwhile.
+        if (failed !== undefined) policy.yieldTo(keys[outcomes.indexOf(failed)] ?? '');
         return failed ?? outcomes.find(saysTryAgain) ?? outcomes.find(({ status }) => status !== 'granted') ?? GRANTED;
     }
 
@@ -297,7 +302,7 @@ export class Acquisition implements SessionMember {
 
     /**
      * Stays in the wait queue of one key until the key is granted, or {@link Acquisition.#mustLeaveQueue} says otherwise.
-     * A transient error does not end the wait, because the next poll under the same holder id reveals its outcome.
+     * After a transient error, the next poll has the same holder id, so it reveals whether that request was granted.
      */
     async #waitForKey(grant: Grant, key: string, limits: WaitLimits): Promise<WaitResult> {
         this.#session.waiters.add(key, grant.holderId, this.#waiter);
@@ -326,8 +331,10 @@ export class Acquisition implements SessionMember {
 
     /** Whether the attempt ends at this obstacle, although there is time for another poll. */
     #mustLeaveQueue({ holderId }: Grant, obstacle: Obstacle, limits: WaitLimits): boolean {
-        // Without a majority, the votes that the waiter has collected are in the way. Only a rollback gives them back.
-        if (obstacle.status === 'failed') return isLockError(obstacle.error, 'NO_QUORUM');
+        if (obstacle.status === 'failed') {
+            // Without a majority, the votes that the waiter has collected are in the way, and a rollback gives them back.
+            return !limits.waitsThroughFailures || isLockError(obstacle.error, 'NO_QUORUM');
+        }
         if (obstacle.nextStep !== 'wait') return true;
         if (!limits.waitsBehindOthers && (obstacle.waitersAhead ?? 0) > 0) return true;
         // The holder id says that Redis can count this client's subscriber, but the subscriber has moved to another

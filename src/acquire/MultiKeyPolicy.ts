@@ -16,10 +16,12 @@ export interface WaitLimits {
     readonly until: number;
     /** Whether the call stays in the queue if it finds another waiter ahead of it. */
     readonly waitsBehindOthers: boolean;
+    /** Whether the call keeps polling after a request has failed, as in an outage. */
+    readonly waitsThroughFailures: boolean;
 }
 
 /** The limits of a call that holds no other key, and so blocks nobody by waiting. */
-export const NO_LIMITS: WaitLimits = { until: Infinity, waitsBehindOthers: true };
+export const NO_LIMITS: WaitLimits = { until: Infinity, waitsBehindOthers: true, waitsThroughFailures: true };
 
 /**
  * Decides in which order a call for several keys requests them, and for how long it waits for each.
@@ -71,6 +73,8 @@ export class MultiKeyPolicy {
             // Suppose that one key is stuck, and 50 calls want it together with another. If each of them spent its
             // patience, they would block that other key for 5 s. So a first attempt waits only at the front of a queue.
             waitsBehindOthers: this.#hasYielded,
+            // In a Cluster, the other keys can be on servers that work, and an outage must not spread to them.
+            waitsThroughFailures: false,
         };
     }
 

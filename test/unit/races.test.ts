@@ -151,6 +151,50 @@ suite('Races and slow replies', () => {
         await Promise.all([ahead, waiter]);
     });
 
+    suite('a multi-key call whose second key is on a server that is down', () => {
+        let requests: string[];
+        let isDown: boolean;
+
+        setup(() => {
+            const acquire = store.acquire.bind(store);
+            isDown = true;
+            store.acquire = (key, ...args) =>
+                key === 'b' && isDown ? Promise.reject(outageError()) : acquire(key, ...args);
+            requests = recordRequests();
+        });
+
+        /** Returns what the call has requested, once it has polled the second key a few times. */
+        async function requestsDuringOutage(): Promise<string[]> {
+            await waitFor(() => requests.filter((request) => request === 'acquire b').length > 3);
+            isDown = false;
+            return [...requests];
+        }
+
+        test('leaves its first key alone after the first attempt', async () => {
+            const waiter = lock.acquire(null, ['a', 'b']);
+            const requestsForA = (await requestsDuringOutage()).filter((request) => request.endsWith(' a'));
+            assert.deepEqual(requestsForA, ['acquire a', 'release a']);
+            await waiter;
+        });
+
+        test('gives up a first key for which it has waited after one failed request', async () => {
+            isDown = false;
+            const blocker = await lock.acquire(null, 'a');
+            const waiter = lock.acquire(null, ['a', 'b']);
+            await waitForWaiters(lock, 'a', 1);
+            isDown = true;
+            await blocker.release();
+            await waitFor(() => isLocked(lock, 'a'), false);
+            const sent = await requestsDuringOutage();
+            assert.deepEqual(sent.slice(sent.lastIndexOf('acquire a')).slice(0, 3), [
+                'acquire a',
+                'acquire b',
+                'release a',
+            ]);
+            await waiter;
+        });
+    });
+
     test('a multi-key call grows patient enough to renew its earlier keys, even without autoRenew', async () => {
         const rival = await openLock({}, store);
         const renew = store.renew.bind(store);
