@@ -111,8 +111,8 @@ export class Acquisition implements SessionMember {
     #obstacle: Obstacle | undefined;
     /** The call's position in every wait queue that it joins, under any holder id. It dates from the first refusal. */
     #ticket = NEW_TICKET;
-    /** Infinity once the call has been admitted to a wait queue, because it is never refused after that. */
-    #maxWaiters: number;
+    /** The keys whose wait queue the call has joined. `maxWaiters` no longer applies to them, even if it joins again. */
+    #joinedQueues: Set<string> | undefined;
 
     constructor(session: Session, request: AcquireRequest) {
         this.#session = session;
@@ -120,7 +120,6 @@ export class Acquisition implements SessionMember {
         this.#waiter = session.waiters.createWaiter();
         this.#policy = request.keys.length > 1 ? new MultiKeyPolicy(request.keys, monotonicNow()) : undefined;
         this.#mayWait = request.timeout > 0;
-        this.#maxWaiters = request.maxWaiters;
     }
 
     /** Resolves with a lease or with contention. Rejects only if the call failed or was cancelled. */
@@ -202,7 +201,7 @@ export class Acquisition implements SessionMember {
     #requestKey(grant: Grant, key: string, ticket?: number): Promise<Outcome> {
         if (this.#caller === undefined) return Promise.resolve(CANCELLED);
         grant.holdForAtLeast(this.#request.minHoldTime);
-        return grant.acquire(key, ticket, this.#maxWaiters);
+        return grant.acquire(key, ticket, this.#joinedQueues?.has(key) ? Infinity : this.#request.maxWaiters);
     }
 
     /** @throws the error of a failure that is not transient */
@@ -315,7 +314,7 @@ export class Acquisition implements SessionMember {
                 if (outcome.status === 'granted' || outcome.status === 'cancelled') return outcome;
                 if (outcome.status === 'contended') {
                     if (outcome.nextStep === 'give-up') this.#mayWait = false;
-                    else this.#maxWaiters = Infinity;
+                    else (this.#joinedQueues ??= new Set()).add(key);
                 }
                 if (isLastPoll || this.#mustLeaveQueue(grant, outcome, limits)) {
                     const hasExpired = outcome.status === 'contended' && monotonicNow() >= limits.until;

@@ -21,8 +21,10 @@ export interface AcquireOptions {
 
     /**
      * Bounds the wait queue of an overloaded key. A call that finds this many waiters ahead of it, in any process, gives
-     * up at once as it would at its timeout. A call that has begun to wait is never refused later, even on the further
-     * keys of a multi-key lock. A positive integer, or `Infinity`.
+     * up at once as it would at its timeout. A positive integer, or `Infinity`.
+     *
+     * The limit applies when a call first joins the queue of a key. So a call for several keys can wait for one of them,
+     * and then be refused at the next.
      *
      * Choose the time that a caller can afford to wait, divided by the time for which each holds the lock.
      *

@@ -74,16 +74,15 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
         await Promise.all([waiters.drain(), admitted]);
     });
 
-    test('admits a multi-key call to the full queue of a further key', async () => {
-        const [a, b] = [await lock.acquire(null, 'a'), await lock.acquire(null, 'b')];
-        const ahead = lock.withLock(null, 'b', WAIT, () => undefined);
-        await queued('b', 1);
-        const admitted = rival.acquire(null, ['a', 'b'], { ...WAIT, maxWaiters: 1 });
+    test('refuses a multi-key call at the full queue of a further key, although it has waited for its first', async () => {
+        const a = await lock.acquire(null, 'a');
+        const waiters = await WaiterGroup.enqueue([lock], 'b', 1);
+        const refusal = assertRejects(rival.acquire(null, ['a', 'b'], { ...WAIT, maxWaiters: 1 }), 'LOCK_TIMEOUT');
         await queued('a', 1);
         await a.release();
-        await queued('b', 2);
-        await b.release();
-        await Promise.all([ahead, admitted]);
+        assert.include((await refusal).message, 'lock "b", whose queue is full');
+        await waitFor(() => isLocked(lock, 'a'), false);
+        await waiters.drain();
     });
 
     test('refuses a multi-key call whose only busy key has maxWaiters waiters, and frees its other keys', async () => {

@@ -38,6 +38,23 @@ suite('maxWaiters', () => {
         assert.isEmpty(await redis.client.keys('*'));
     });
 
+    test('bounds the queue of a further key, however many bursts pass through the first', async () => {
+        const holder = await lock.acquire(null, 'sku');
+        const calls: Promise<unknown>[] = [];
+        let refusals = 0;
+        for (let burst = 0; burst < 3; burst++) {
+            for (let index = 0; index < 5; index++) {
+                const call = lock.withLock(null, ['account', 'sku'], { maxWaiters: 5 }, () => undefined);
+                calls.push(call.catch(() => (refusals += 1)));
+            }
+            await waitForWaiters(lock, 'sku', 5);
+            await waitFor(() => refusals, 5 * burst);
+        }
+        await holder.release();
+        await Promise.all(calls);
+        assert.strictEqual(refusals, 10);
+    });
+
     test('applies to acquireLock through options.max_waiters, which the error names', async () => {
         const waiters = await WaiterGroup.enqueue([lock], 'key', 1);
         const error = await assertRejects(bounded.acquireLock(null, 'key', 1000, Infinity), 'LOCK_TIMEOUT');
