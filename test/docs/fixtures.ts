@@ -25,7 +25,6 @@ async function workOn(id: number, options?: Cancellable): Promise<{ id: number }
 async function post(_account: number, _amount: number, _fencingToken: number): Promise<void> {}
 
 export const context = Context.fromTraceId('docs');
-export const request: { signal: AbortSignal } = { signal: new AbortController().signal };
 export const batches = [[1], [2]];
 
 export const accounts = { debit: post, credit: post };
