@@ -1,0 +1,44 @@
+/** Runs the transaction recipe as printed, with a pool that records each statement and whether the key was locked. */
+import { assert } from 'chai';
+import type { RedisLock } from '../../src';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
+import { yieldToEventLoop } from '../../src/util/time';
+import { assertRejects } from '../support/assertRejects';
+import { openLock } from '../support/locks';
+import { isLocked } from '../support/lockState';
+import { recipeWith, runRecipe } from './runRecipe';
+
+const KEY = 'account:7';
+
+suite('The transaction recipe', () => {
+    let store: MemoryStore;
+    let lock: RedisLock;
+    let statements: string[];
+
+    function run(settle: () => void): Promise<unknown> {
+        const query = async (sql: string): Promise<object> => {
+            await yieldToEventLoop();
+            statements.push(`${sql.split(' ')[0]} ${(await isLocked(lock, KEY)) ? 'locked' : 'unlocked'}`);
+            return { rows: [{ balance: 100 }] };
+        };
+        const pool = { connect: () => ({ query, release: () => statements.push('release') }) };
+        return runRecipe(recipeWith("'COMMIT'"), { lock, context: null, pool, payments: { settle } });
+    }
+
+    setup(async () => {
+        store = new MemoryStore();
+        lock = await openLock({}, store);
+        statements = [];
+    });
+
+    test('holds the lock from before the transaction until after its commit', async () => {
+        await run(() => undefined);
+        assert.deepEqual(statements, ['BEGIN locked', 'SELECT locked', 'UPDATE locked', 'COMMIT locked', 'release']);
+    });
+
+    test('rolls back if the lock is lost', async () => {
+        const running = run(() => store.loseLock(KEY));
+        await assertRejects(running, 'LOCK_LOST');
+        assert.deepEqual(statements.slice(2), ['UPDATE unlocked', 'ROLLBACK unlocked', 'release']);
+    });
+});
