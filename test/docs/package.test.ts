@@ -21,7 +21,9 @@ const IMPORT = /^import .*\n/gm;
 const BLOCKS = PAGES.flatMap((page) => blocksOf(page, 'ts'));
 const SNIPPETS = BLOCKS.filter((block) => !FILE_HEADER.test(block));
 
-/** Starts the README's service, and shuts it down with the recipe once it has charged the order. */
+const SERVICES = ['main.ts', 'discovery.ts'];
+
+/** Starts one of the README's services, and shuts it down with the recipe once it has charged the order. */
 const RUN_SERVICE = `
 import { closeOnSignal } from './closeOnSignal.js';
 
@@ -31,13 +33,6 @@ console.log = (message: string) => {
     log(message);
     if (message.startsWith('Charging')) process.kill(process.pid, 'SIGTERM');
 };
-`;
-
-/** The README's second step, which it describes in words. */
-const REGISTER_DISCOVERY = `
-import { ConfigurableDiscovery } from './ConfigurableDiscovery.js';
-
-factory.registerAsType(new Descriptor('pip-services', 'discovery', 'memory', '*', '1.0'), ConfigurableDiscovery);
 `;
 
 /** Sends SIGTERM to an HTTP server that is streaming a response that never ends. */
@@ -153,16 +148,13 @@ suite('Packed package', () => {
         const write = (name: string, [text = '']: readonly string[]): void =>
             project.write(name, text.replaceAll('localhost', server.host).replaceAll('6379', String(server.port)));
 
-        const [config = '', lockWithDiscovery = ''] = blocksOf('README.md', 'yaml');
-        const main = BLOCKS.find((block) => block.startsWith('// main.ts')) ?? '';
+        const [config = '', configWithDiscovery = ''] = blocksOf('README.md', 'yaml');
         write('config/config.yml', [config]);
-        write('config/discovery.yml', [config.replace(/^- descriptor: "pip-services:lock:[^]*/m, lockWithDiscovery)]);
-        write('mainWithDiscovery.ts', [main.replace(/^const container/m, `${REGISTER_DISCOVERY}$&`) + RUN_SERVICE]);
-        write('ConfigurableDiscovery.ts', [read('examples/inventory-service/ConfigurableDiscovery.ts')]);
+        write('config/discovery.yml', [configWithDiscovery]);
         write('introduction.mjs', blocksOf('README.md', 'js'));
         for (const block of BLOCKS) {
             const [, name] = FILE_HEADER.exec(block) ?? [];
-            if (name !== undefined) write(name, [name === 'main.ts' ? block + RUN_SERVICE : block]);
+            if (name !== undefined) write(name, [SERVICES.includes(name) ? block + RUN_SERVICE : block]);
         }
         for (const [index, snippet] of SNIPPETS.entries()) write(`snippet${index}.ts`, [snippetToModule(snippet)]);
         project.write('fixtures.ts', read('test/docs/fixtures.ts'));
@@ -243,7 +235,7 @@ suite('Packed package', () => {
             });
 
             test("runs the README's container service through discovery", () => {
-                const output = project.node('out/mainWithDiscovery.js', '--config', 'config/discovery.yml');
+                const output = project.node('out/discovery.js', '--config', 'config/discovery.yml');
                 assert.include(output, 'Charging order 42\n');
             });
 
