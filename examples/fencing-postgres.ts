@@ -4,8 +4,10 @@
  * PGlite is PostgreSQL running in this process. The same SQL works with any PostgreSQL client.
  */
 import { PGlite } from '@electric-sql/pglite';
+import { RedisLock } from 'pip-services4-redis-lock-node';
 import type { Lease } from 'pip-services4-redis-lock-node';
-import { openLock } from './openLock';
+
+const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
 
 /** Writes unless the row has seen a newer token. The comparison allows one holder to write several times. */
 async function setStatus(db: PGlite, lease: Lease, status: string): Promise<void> {
@@ -22,7 +24,7 @@ async function main(): Promise<void> {
         CREATE TABLE orders (id integer PRIMARY KEY, status text NOT NULL, fencing_token bigint NOT NULL DEFAULT 0);
         INSERT INTO orders (id, status) VALUES (42, 'new');
     `);
-    const lock = await openLock();
+    const lock = new RedisLock(REDIS_URI);
 
     // Without renewal the lock expires, as it would during a long pause of the holder's process.
     const stale = await lock.acquire(null, 'order:42', { ttl: 1000, autoRenew: false });

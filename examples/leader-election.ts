@@ -3,8 +3,10 @@ import { EventEmitter, once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Context, Descriptor, References } from 'pip-services4-components-node';
 import type { IContext, IOpenable, IReferenceable, IReferences } from 'pip-services4-components-node';
-import type { Election, RedisLock } from 'pip-services4-redis-lock-node';
-import { openLock } from './openLock';
+import { RedisLock } from 'pip-services4-redis-lock-node';
+import type { Election } from 'pip-services4-redis-lock-node';
+
+const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
 
 const JOB_INTERVAL_MS = 100;
 const JOB_DURATION_MS = 200;
@@ -56,7 +58,7 @@ class Scheduler extends EventEmitter implements IReferenceable, IOpenable {
 
 async function main(): Promise<void> {
     const context = Context.fromTraceId('example');
-    const lock = await openLock();
+    const lock = new RedisLock(REDIS_URI);
     const references = References.fromTuples(new Descriptor('pip-services', 'lock', 'redis', 'default', '1.0'), lock);
     const [first, second] = [new Scheduler('replica-1'), new Scheduler('replica-2')];
     first.setReferences(references);

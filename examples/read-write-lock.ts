@@ -1,8 +1,10 @@
 /** A read-write lock: any number of shared holders, or one exclusive holder. */
-import { openLock } from './openLock';
+import { RedisLock } from 'pip-services4-redis-lock-node';
+
+const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
 
 async function main(): Promise<void> {
-    const lock = await openLock();
+    const lock = new RedisLock(REDIS_URI);
 
     const firstReader = await lock.acquire(null, 'catalog', { mode: 'shared' });
     const secondReader = await lock.acquire(null, 'catalog', { mode: 'shared' });

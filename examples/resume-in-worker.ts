@@ -1,7 +1,8 @@
 /** Handing a lock to a worker: a request takes the lock and queues a job, which finishes under the same lock. */
 import { randomUUID } from 'node:crypto';
-import type { RedisLock } from 'pip-services4-redis-lock-node';
-import { openLock } from './openLock';
+import { RedisLock } from 'pip-services4-redis-lock-node';
+
+const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
 
 /** Nothing renews the lock while the job is queued, so the TTL must cover that wait. */
 const MAX_QUEUE_TIME_MS = 60_000;
@@ -33,7 +34,7 @@ async function processJob(lock: RedisLock, job: Job): Promise<void> {
 }
 
 async function main(): Promise<void> {
-    const [api, worker] = await Promise.all([openLock(), openLock()]);
+    const [api, worker] = [new RedisLock(REDIS_URI), new RedisLock(REDIS_URI)];
     const queue: Job[] = [];
 
     await handleRequest(api, queue);

@@ -1,12 +1,14 @@
 /** A semaphore: at most two exports run at a time, across all processes. */
+import { RedisLock } from 'pip-services4-redis-lock-node';
 import type { Lease } from 'pip-services4-redis-lock-node';
-import { openLock } from './openLock';
+
+const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
 
 /** Every caller of a key must pass the same number. */
 const PERMITS = 2;
 
 async function main(): Promise<void> {
-    const lock = await openLock();
+    const lock = new RedisLock(REDIS_URI);
     const startExport = async (name: string): Promise<Lease | null> => {
         // To wait for a permit instead, pass the same option to acquire or withLock.
         const permit = await lock.tryAcquire(null, 'exports', { permits: PERMITS });
