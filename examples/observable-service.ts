@@ -1,13 +1,15 @@
 /**
- * An HTTP service outside the toolkit, with logs, OpenTelemetry and health endpoints.
+ * A complete service outside the toolkit, with a transfer, a scheduled job, a leader, both probes, logs and
+ * OpenTelemetry. It calls the lock directly, and its only helpers are for HTTP.
  *
- *     curl -X POST localhost:8080/orders/42    ships an order under its lock, and prints the spans
- *     curl localhost:8080/ready                503 while no lock can be granted
- *     curl localhost:8080/live                 200 even during an outage of Redis, which a restart does not cure
- *     curl localhost:8080/metrics              the series that config/alerts.yml uses
+ *     curl -X POST localhost:8080/transfers/7/9    moves money from account 7 to account 9, and prints the spans
+ *     curl localhost:8080/ready                    503 while no lock can be granted
+ *     curl localhost:8080/live                     503 only if the election needs a restart, and never in an outage
+ *     curl localhost:8080/metrics                  the series that config/alerts.yml uses
  */
 import { once } from 'node:events';
 import { createServer } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { context, metrics, trace } from '@opentelemetry/api';
@@ -18,6 +20,8 @@ import { BasicTracerProvider, ConsoleSpanExporter, SimpleSpanProcessor } from '@
 import { isLockError, isTransientError, RedisLock } from 'pip-services4-redis-lock-node';
 import { openTelemetry } from 'pip-services4-redis-lock-node/opentelemetry';
 
+const REPORT_INTERVAL_MS = Number(process.env['REPORT_INTERVAL_MS'] ?? 60_000);
+
 // Any setup of the SDK will do, such as NodeSDK with an OTLP exporter.
 const prometheus = new PrometheusExporter({ preventServerStart: true });
 const spanProcessors = [new SimpleSpanProcessor(new ConsoleSpanExporter())];
@@ -25,65 +29,91 @@ metrics.setGlobalMeterProvider(new MeterProvider({ readers: [prometheus] }));
 trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors }));
 context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
 
-const lock = new RedisLock();
-lock.configure({ connection: { uri: process.env['REDIS_URI'] || 'redis://localhost:6379' } });
+// The client connects at its first call, so the service starts even while Redis is down.
+const lock = new RedisLock(process.env['REDIS_URI'] || 'redis://localhost:6379');
 lock.setLogger(console);
-lock.addListener(openTelemetry());
+lock.addListener(openTelemetry({ attributes: ([key]) => ({ 'lock.kind': key?.split(':')[0] }) }));
 
-function inSpan(name: string, work: (traceId: string) => Promise<void>): Promise<void> {
-    return trace
-        .getTracer('orders')
-        .startActiveSpan(name, (span) => work(span.spanContext().traceId).finally(() => span.end()));
+// The leader: one replica at a time delivers the outbox. The sleeps in this file stand in for real work.
+const election = lock.campaign(null, 'outbox', async ({ signal }) => {
+    console.log('Delivering the outbox');
+    while (!signal.aborted) await sleep(1000, undefined, { signal });
+});
+
+/** The transfer: both accounts are locked together, so transfers in opposite directions cannot deadlock. */
+async function transfer(from: string, to: string, clientLeft: AbortSignal): Promise<void> {
+    const keys = [`account:${from}`, `account:${to}`];
+    await trace.getTracer('bank').startActiveSpan('transfer', async (span) => {
+        // With the trace id as the context, the lock's log and `redis-lock list` lead to the trace.
+        const { traceId } = span.spanContext();
+        try {
+            await lock.withLock(traceId, keys, { timeout: 2000, signal: clientLeft }, async ({ signal }) => {
+                await sleep(100, undefined, { signal });
+                console.log(`Transferred from account ${from} to account ${to}`);
+            });
+        } finally {
+            span.end();
+        }
+    });
 }
 
-/** With the trace id as the context, the lock's log and `redis-lock list` lead to the trace. */
-function shipOrder(id: string): Promise<void> {
-    return inSpan('POST /orders', (traceId) =>
-        lock.withLock(traceId, `order:${id}`, { timeout: 2000 }, ({ signal }) =>
-            inSpan('ship', () => sleep(100, undefined, { signal })),
-        ),
-    );
-}
-
-async function statusOf(work: Promise<void>): Promise<number> {
-    try {
-        await work;
-        return 200;
-    } catch (error) {
-        if (isLockError(error, 'LOCK_TIMEOUT')) return 409;
-        console.error(String(error));
-        return isTransientError(error) ? 503 : 500;
+/** The scheduled job: every replica tries at the start of each interval, and one of them sends the report. */
+async function sendReports(shutdown: AbortSignal): Promise<void> {
+    // The timeout outlasts a short outage. Together with the clock skew, it must stay well below minHoldTime.
+    const options = { minHoldTime: REPORT_INTERVAL_MS / 2, timeout: REPORT_INTERVAL_MS / 6, signal: shutdown };
+    while (!shutdown.aborted) {
+        try {
+            await sleep(REPORT_INTERVAL_MS - (Date.now() % REPORT_INTERVAL_MS), undefined, { signal: shutdown });
+            await lock.tryWithLock(null, 'report', options, () => console.log('Sent the report'));
+        } catch (error) {
+            if (!shutdown.aborted) console.error(`The report was missed: ${String(error)}`);
+        }
     }
+}
+
+/** Serves a request, and returns the status of its response. */
+async function route(request: IncomingMessage, response: ServerResponse): Promise<number> {
+    if (request.url === '/live') return election.isHealthy ? 200 : 503;
+    if (request.url === '/ready') {
+        return lock.checkHealth(null).then(
+            () => 200,
+            () => 503,
+        );
+    }
+    const [, from, to] = /^POST \/transfers\/(\d+)\/(\d+)$/.exec(`${request.method} ${request.url}`) ?? [];
+    if (from === undefined || to === undefined) return 404;
+    const clientLeft = new AbortController();
+    response.once('close', () => clientLeft.abort());
+    await transfer(from, to, clientLeft.signal);
+    return 200;
+}
+
+function statusOf(error: unknown): number {
+    // After LOCK_ABORTED, the client has left and receives no status.
+    if (isLockError(error, 'LOCK_TIMEOUT') || isLockError(error, 'LOCK_ABORTED')) return 409;
+    console.error(String(error));
+    return isTransientError(error) ? 503 : 500;
 }
 
 const server = createServer((request, response) => {
     // Otherwise a busy keep-alive connection would keep the server from closing.
     const respond = (status: number): void =>
         void response.writeHead(status, server.listening ? {} : { connection: 'close' }).end();
-    const [, orderId] = /^POST \/orders\/(\d+)$/.exec(`${request.method} ${request.url}`) ?? [];
-    if (orderId !== undefined) void statusOf(shipOrder(orderId)).then(respond);
-    else if (request.url === '/ready')
-        lock.checkHealth(null).then(
-            () => respond(200),
-            () => respond(503),
-        );
-    else if (request.url === '/live') respond(200);
-    else if (request.url === '/metrics') prometheus.getMetricsRequestHandler(request, response);
-    else respond(404);
+    if (request.url === '/metrics') prometheus.getMetricsRequestHandler(request, response);
+    else void route(request, response).catch(statusOf).then(respond);
 });
 
 async function main(): Promise<void> {
-    // If Redis is down, start anyway. Each call, including the readiness check, then tries to open the client.
-    await lock.open(null).catch((error: unknown) => {
-        if (!isTransientError(error)) throw error;
-        console.error(error.message);
-    });
     const terminated = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
+    const shutdown = new AbortController();
+    const reports = sendReports(shutdown.signal);
     await once(server.listen(Number(process.env['PORT'] ?? 8080), process.env['HOST'] ?? '127.0.0.1'), 'listening');
     console.log(`Listening on port ${(server.address() as AddressInfo).port}`);
 
+    // Let the requests, the report and the leader finish their work, and only then close the lock client.
     await terminated;
-    await once(server.close(), 'close');
+    shutdown.abort();
+    await Promise.all([once(server.close(), 'close'), reports, election.resign()]);
     await lock.close(null);
 }
 

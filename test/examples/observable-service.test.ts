@@ -7,13 +7,14 @@ import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 
 suite('The observable service', () => {
-    test('shows an order and an outage in its spans, metrics, log and readiness, and exits on SIGTERM', async () => {
+    test('transfers, reports and leads, stays live but not ready in an outage, and exits on SIGTERM', async () => {
         const redis = await RedisServer.start();
         const env = {
             ...process.env,
             REDIS_URI: `redis://${redis.host}:${redis.port}`,
             HOST: '127.0.0.1',
             PORT: '0',
+            REPORT_INTERVAL_MS: '600',
             NODE_V8_COVERAGE: '',
         };
         const service = spawn(process.execPath, [join(__dirname, '../../examples/observable-service.js')], { env });
@@ -28,14 +29,25 @@ suite('The observable service', () => {
             new RegExp(`^redis_lock_${name}(?:\\{.*\\})? (.+)$`, 'm').exec(await (await send('/metrics')).text())?.[1];
 
         assert.strictEqual((await send('/ready')).status, 200);
-        assert.strictEqual((await send('/orders/42', 'POST')).status, 200);
+        assert.strictEqual((await send('/transfers/7/9', 'POST')).status, 200);
         await waitFor(() => output.includes("name: 'redis_lock.critical_section'"));
-        assert.strictEqual(await metric('hold_duration_count'), '1');
+        assert.match(
+            await (await send('/metrics')).text(),
+            /^redis_lock_hold_duration_count\{lock_kind="account".* 1$/m,
+        );
+        for (const line of ['Transferred from account 7 to account 9', 'Sent the report', 'Delivering the outbox']) {
+            await waitFor(() => output.includes(line));
+        }
 
         await redis.kill();
         await waitFor(() => metric('client_disconnected'), '1');
         await waitFor(() => output.includes('Lost the connection to Redis'));
-        assert.strictEqual((await send('/ready')).status, 503);
+        const refused = await Promise.all([send('/ready'), send('/transfers/7/9', 'POST')]);
+        assert.deepEqual(
+            refused.map(({ status }) => status),
+            [503, 503],
+        );
+        await waitFor(() => output.includes('The report was missed'));
         assert.strictEqual((await send('/live')).status, 200);
 
         service.kill('SIGTERM');
