@@ -7,7 +7,7 @@ import { YamlConfigReader } from 'pip-services4-config-node';
 import { RedisLock } from '../../src';
 import { DEFAULTS } from '../../src/config/settings';
 import { afterTest } from '../support/hooks';
-import { anchorsOf, blocksOf, PAGES, read, ROOT, rowsOf } from './pages';
+import { anchorsOf, blocksOf, PAGES, proseOf, read, ROOT, rowsOf } from './pages';
 
 /** Configures a lock client from a container's YAML file, which throws if a parameter is invalid. */
 function configureLockFrom(path: string): void {
@@ -29,7 +29,7 @@ suite('Documentation', () => {
 
     test('links only to files and headings that exist', () => {
         const brokenLinks = PAGES.flatMap((page) =>
-            [...read(page).matchAll(/\]\((?!https:)([^)]+)\)/g)].flatMap(([, link = '']) => {
+            [...proseOf(page).matchAll(/\]\((?!https:)([^)]+)\)/g)].flatMap(([, link = '']) => {
                 const [file, anchor] = link.split('#');
                 const path = file ? join(dirname(page), file) : page;
                 const exists = existsSync(join(ROOT, path)) && (!anchor || anchorsOf(path).includes(anchor));

@@ -8,7 +8,7 @@ import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
 import { ConsumerProject } from './ConsumerProject';
 import * as fixtures from './fixtures';
-import { blocksOf, PAGES, read, ROOT } from './pages';
+import { blocksOf, PAGES, proseOf, read, ROOT } from './pages';
 
 const MAX_UNPACKED_BYTES = 1_000_000;
 const PUBLISHED_FILE =
@@ -185,7 +185,7 @@ suite('Packed package', () => {
     test('contains every file that its pages link to', () => {
         const paths = project.tarball.files.map(({ path }) => path);
         const targets = PAGES.flatMap((page) =>
-            [...read(page).matchAll(/\]\((?!https:)([^)#]+)/g)].map(([, link = '']) => join(dirname(page), link)),
+            [...proseOf(page).matchAll(/\]\((?!https:)([^)#]+)/g)].map(([, link = '']) => join(dirname(page), link)),
         );
         const isPacked = (target: string): boolean => paths.some((path) => `${path}/`.startsWith(`${target}/`));
         assert.deepEqual(

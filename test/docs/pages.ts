@@ -25,6 +25,11 @@ export function blocksOf(page: string, language: string): string[] {
     return [...blocks].flatMap(([, blockLanguage, code = '']) => (blockLanguage === language ? [code] : []));
 }
 
+/** Returns a page without its code blocks, in which a call such as `logger[level](message)` looks like a link. */
+export function proseOf(page: string): string {
+    return read(page).replaceAll(/^```\w*\n[^]*?^```$/gm, '');
+}
+
 /** Returns the body rows of all tables whose first column has this header. */
 export function rowsOf(page: string, header: string): string[][] {
     const paragraphs = read(page).split('\n\n');
