@@ -52,6 +52,7 @@ export interface AcquireRequest {
     readonly ttl: number;
     readonly hasExplicitTtl: boolean;
     readonly timeout: number;
+    readonly hasExplicitTimeout: boolean;
     /** Infinity if there is no limit. */
     readonly maxWaiters: number;
     readonly hasExplicitMaxWaiters: boolean;
@@ -118,6 +119,7 @@ export function validatedRequest(call: RawAcquireCall, keys: readonly string[], 
         ttl: Math.min(ttl, maxHoldTime),
         hasExplicitTtl: options.ttl !== undefined,
         timeout: resolveTimeout(options.timeout, method, ttl),
+        hasExplicitTimeout: options.timeout !== undefined,
         maxWaiters: resolveMaxWaiters(call, settings),
         hasExplicitMaxWaiters: options.maxWaiters !== undefined,
         signal,

@@ -1,0 +1,49 @@
+import { abortedError, formatKeys, isTransientError } from '../errors';
+import type { AcquireRequest } from '../lease/AcquireRequest';
+import type { Session } from '../session/Session';
+import { monotonicNow, sleep, timeUntil } from '../util/time';
+import { Acquisition } from './Acquisition';
+import type { AcquireResult } from './Acquisition';
+
+/** Opening can fail at once, for example in a discovery service, so the attempts need a pause between them. */
+const REOPEN_DELAY_MS = 100;
+
+/**
+ * Acquires a lock on a client that is still opening, and opens the client again after an outage for as long as the
+ * call's timeout allows.
+ *
+ * An {@link Acquisition} outlasts an outage only in a session that has opened, and a session gives up opening after
+ * `options.connect_timeout`. Without this loop, a scheduled job would outlast an outage at every run but its first.
+ * Nothing needs to be rolled back between the attempts, because a session that fails to open has requested no lock.
+ *
+ * @param currentSession starts a new session if the last one has failed, and throws if the client has been closed
+ */
+export async function acquireWhileOpening(
+    currentSession: () => Session,
+    request: AcquireRequest,
+): Promise<AcquireResult> {
+    const deadline = monotonicNow() + request.timeout;
+    let { timeout } = request;
+    let openingError: Error | undefined;
+    for (;;) {
+        const session = currentSession();
+        try {
+            return await new Acquisition(session, { ...request, timeout }).run();
+        } catch (error) {
+            if (!isTransientError(error)) throw error;
+            // The timeout has elapsed in the middle of an attempt. An earlier attempt's error says more about the cause.
+            if (session.status === 'opening') throw openingError ?? error;
+            if (session.status !== 'closed' || timeUntil(deadline) <= REOPEN_DELAY_MS) throw error;
+            if (timeout === Infinity && openingError === undefined) {
+                // A call that waits indefinitely would otherwise never reveal the problem.
+                const message = 'Still waiting for lock %s: %s';
+                session.telemetry.log('warn', request, message, formatKeys(request.keys), error.message);
+            }
+            openingError = error;
+        }
+        await sleep(REOPEN_DELAY_MS);
+        if (request.signal?.aborted) throw abortedError(request.keys);
+        // A timeout of 0 would mean that the call has no deadline of its own.
+        timeout = Math.max(1, timeUntil(deadline));
+    }
+}
