@@ -5,7 +5,7 @@
  * `certificates`. So every pattern in this file is matched against `wordingOf(error)`, which leaves those names out.
  */
 import { isNativeError } from 'node:util/types';
-import { errorCode, isLockError, isProgrammingError, reasonOf, serverError } from '../errors';
+import { errorCode, isLockError, isProgrammingError, markAsRefusal, reasonOf, serverError } from '../errors';
 import type { LockError } from '../errors';
 
 /** What a failed request implies for sending it again. */
@@ -70,6 +70,8 @@ const REDIRECTION = /^(MOVED|ASK) /;
 
 const BAD_CREDENTIALS = /NOAUTH|WRONGPASS|invalid password/;
 const MISSING_PERMISSION = /NOPERM|ACL failure|can't (run|access|publish)/;
+/** ioredis reports this as a failure to find the primary, not as the reply of a server. */
+const SENTINEL_DENIAL = /^no Sentinel .*(NOAUTH|WRONGPASS|NOPERM)/;
 const WRONG_TOPOLOGY = /^(MOVED|CROSSSLOT)|cluster support disabled|unknown command .?(sentinel|cluster)/i;
 const BAD_DATABASE = /DB index|SELECT is not allowed/;
 /** Neither reply names the command. The server has disabled it in scripts, or altogether. */
@@ -95,7 +97,7 @@ const REQUIREMENTS_HINT =
 
 /** The remedy for each cause. The first match applies. */
 const HINTS: readonly (readonly [pattern: RegExp, hint: string])[] = [
-    [/^no Sentinel .*(NOAUTH|WRONGPASS|NOPERM)/, 'see sentinel_credential.username and sentinel_credential.password'],
+    [SENTINEL_DENIAL, 'see sentinel_credential.username and sentinel_credential.password'],
     [BAD_CREDENTIALS, 'see credential.username and credential.password'],
     [
         /can't run this command/,
@@ -195,7 +197,9 @@ export function classifyFailure(error: unknown, address: string, phase: Connecti
     const reason = describe(messageOf(error));
     const summary = isRefusal ? 'rejected the request' : 'is unavailable';
     const predicate = `${summary}: ${reason}${hint === undefined ? '' : ` (${hint})`}`;
-    return serverError(isRefusal ? 'SERVER_REFUSED' : 'CONNECTION_FAILED', address, predicate, { reason, isTransient });
+    const code = isRefusal ? 'SERVER_REFUSED' : 'CONNECTION_FAILED';
+    const classified = serverError(code, address, predicate, { reason, isTransient });
+    return SENTINEL_DENIAL.test(wording) ? markAsRefusal(classified) : classified;
 }
 
 /** Returns the cause without secrets, and without the names of ioredis options that users cannot set. */

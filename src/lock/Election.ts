@@ -50,8 +50,13 @@ export interface Election {
 
     /**
      * Resolves when the candidacy has ended: by `resign`, the `signal` option, closing the component, or the callback
-     * releasing its lease. Rejects only on a permanent failure, such as a wrong password, which is also logged. It does
-     * not have to be awaited.
+     * releasing its lease. It does not have to be awaited.
+     *
+     * It stays pending during an outage, and while Redis refuses the candidate, for example for a wrong password or a
+     * missing permission. The candidate logs the cause and keeps retrying.
+     *
+     * It rejects on any other permanent failure, which is also logged. Examples are `NO_CONNECTION`, a certificate that
+     * is not trusted when the component opens, and `BAD_ARGUMENT` for a callback that returns a timer.
      */
     readonly done: Promise<void>;
 

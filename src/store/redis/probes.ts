@@ -2,7 +2,7 @@
 import { isKeyForbidden, isUnexplainedDisconnect } from '../../connect/failures';
 import type { RedisConnection } from '../../connect/RedisConnection';
 import type { Settings } from '../../config/settings';
-import { badOption, isLockError, isTransientError } from '../../errors';
+import { badOption, isLockError, isTransientError, markAsRefusal, reasonOf } from '../../errors';
 import { scriptKeysFor } from './auxiliaryKeys';
 import { RELEASE, TRANSFER } from './scripts';
 
@@ -34,8 +34,9 @@ export async function probeOptions(connection: RedisConnection, settings: Settin
 }
 
 function missingCommandError(option: string, command: string, cause: unknown): Error {
-    const { message } = cause as Error;
-    return badOption(option, `needs the ${command} command, which this server does not allow. ${message}`);
+    const refusal = cause as Error;
+    const text = `needs the ${command} command, which this server does not allow. ${refusal.message}`;
+    return markAsRefusal(Object.assign(badOption(option, text), { cause: reasonOf(refusal) }));
 }
 
 /** Some proxies reject WAIT by closing the connection. It tries twice, so that one broken connection is not taken for that. */

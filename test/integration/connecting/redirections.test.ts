@@ -97,10 +97,10 @@ suite('Behind a proxy that passes redirections on', () => {
     });
 
     for (const reply of ['NOPERM this user has no permissions', 'CROSSSLOT Keys must hash to the same slot']) {
-        test(`"${reply}" still ends an election`, async () => {
+        test(`"${reply}" is not taken for a failover`, async () => {
             const lock = await openObservedLock(new TelemetryRecorder(), proxy.settings);
             proxy.rejectScripts(reply);
-            await assertRejects(lock.campaign(null, 'key', () => undefined).done, 'SERVER_REFUSED');
+            await assertRejects(lock.acquire(null, 'key', { timeout: Infinity }), 'SERVER_REFUSED');
         });
     }
 });

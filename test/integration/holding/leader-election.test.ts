@@ -9,7 +9,12 @@ import { LockProcess } from '../../support/LockProcess';
 import { createLock, openLock } from '../../support/locks';
 import { waitForWaiters } from '../../support/lockState';
 import { RedisServer } from '../../support/RedisServer';
-import { captureProcessWarnings, openObservedLock, TelemetryRecorder } from '../../support/telemetry';
+import {
+    captureProcessWarnings,
+    createObservedLock,
+    openObservedLock,
+    TelemetryRecorder,
+} from '../../support/telemetry';
 import { waitFor } from '../../support/waitFor';
 
 function idle(): void {}
@@ -313,16 +318,17 @@ suite('Leader election', () => {
     });
 
     suite('when Redis fails', () => {
-        test('a permanent error rejects done', async () => {
-            await redis.client.rpush('key', 'item');
-            await assertRejects(lock.campaign(null, 'key', idle).done, 'SERVER_REFUSED');
+        test('a permanent error other than a refusal rejects done', async () => {
+            const client = createObservedLock(recorder, {});
+            await assertRejects(client.campaign(null, 'key', idle).done, 'NO_CONNECTION');
         });
 
         // The root hooks fail any test that causes an unhandled rejection.
         test('a permanent error is a process warning, not an unhandled rejection, if nothing observes it', async () => {
-            await redis.client.rpush('key', 'item');
-            rival.campaign(null, 'key', idle);
-            await waitFor(() => processWarnings.join().includes('wrong kind of value'));
+            const client = createLock({});
+            client.setReferences(new References());
+            client.campaign(null, 'key', idle);
+            await waitFor(() => processWarnings.join().includes('No Redis connection is configured'));
         });
 
         test('a candidate logs a transient error once, and is elected after recovery', async () => {
