@@ -72,7 +72,7 @@ export async function reenter(grant: Grant, request: AcquireRequest): Promise<Le
         if (await (canShare ? joinOrStartExtension(grant, ttl) : grant.renew(ttl))) return lease;
         throw grant.notHeldError();
     } catch (error) {
-        lease.release().catch(() => false);
+        lease.end().catch(() => false);
         throw error;
     }
 }

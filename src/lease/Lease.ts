@@ -9,6 +9,8 @@ import type { IContext } from 'pip-services4-components-node';
  * A lease is also a context. A call that receives it as its context re-enters the lock instead of waiting for it, and
  * gets a lease of its own. The lock is released when the last of these leases is.
  *
+ * Every method is bound to its lease, so it can be destructured or passed on, as in `work().finally(lease.release)`.
+ *
  * @example
  * ```ts
  * await using lease = await lock.acquire(context, 'order:42');
@@ -52,13 +54,13 @@ export interface Lease extends IContext, AsyncDisposable {
      *
      * @throws BadRequestException `BAD_ARGUMENT` if the lock does not include the key
      */
-    fencingTokenFor(key: string): number;
+    readonly fencingTokenFor: (key: string) => number;
 
     /** Returns a value of the context with which the lock was acquired, such as `trace_id`. */
-    get(key: string): unknown;
+    readonly get: (key: string) => unknown;
 
     /** Returns false if the lease has expired, been released, or is known to be lost. Does not contact Redis. */
-    isHeld(): boolean;
+    readonly isHeld: () => boolean;
 
     /**
      * Throws if the lease has expired, been released, or is known to be lost.
@@ -69,21 +71,24 @@ export interface Lease extends IContext, AsyncDisposable {
      * @throws ConflictException `LOCK_LOST`
      * @throws InvalidStateException `CLOSED` if closing the component released the lease
      */
-    assertHeld(): void;
+    readonly assertHeld: () => void;
 
     /** Returns the milliseconds until the lease expires unless it is renewed, or 0 if it is no longer held. */
-    remaining(): number;
+    readonly remaining: () => number;
 
     /**
      * Extends the lease to at least `ttl` from now, less the margin that `renewDeadline` sets. Never shortens it, and
      * never extends it past `maxHoldTime`.
+     *
+     * If nothing awaits the result, as in `setInterval(lease.renew, 1000)`, a lost lock or an outage causes no unhandled
+     * rejection. Observe {@link Lease.signal} in that case.
      *
      * @param ttl milliseconds, an integer of at least 100. Defaults to {@link Lease.ttl}.
      * @throws ConflictException `LOCK_LOST`
      * @throws ConnectionException if Redis is unavailable. The previous deadline still applies.
      * @throws BadRequestException `BAD_ARGUMENT` if `ttl` is invalid or exceeds `options.grace_period`
      */
-    renew(ttl?: number): Promise<void>;
+    readonly renew: (ttl?: number) => Promise<void>;
 
     /**
      * Releases the lease. This is idempotent and never frees a lock that another holder has acquired since.
@@ -91,13 +96,15 @@ export interface Lease extends IContext, AsyncDisposable {
      * If Redis is unavailable, the local deadline decides the result, and the release is retried in the background
      * until the component closes. A silent server delays the result by about `options.command_timeout`.
      *
+     * The result does not have to be awaited. A failure is logged, and causes no unhandled rejection.
+     *
      * @returns true if the lock was held until now, false if it had expired or been lost
      * @throws ConnectionException `SERVER_REFUSED` if Redis rejects the release permanently
      */
-    release(): Promise<boolean>;
+    readonly release: () => Promise<boolean>;
 
     /** Releases the lease at the end of an `await using` block. */
-    [Symbol.asyncDispose](): Promise<void>;
+    readonly [Symbol.asyncDispose]: () => Promise<void>;
 }
 
 /** The critical section of `withLock` and `tryWithLock`. The lock is held until it returns or its promise settles. */

@@ -65,6 +65,8 @@ export interface Election {
      * have finished. Resolves after that, and never rejects.
      *
      * Awaiting it inside the callback would therefore deadlock. Use `lease.release()` there instead.
+     *
+     * It is bound to its election, so it can be passed on, as in `process.once('SIGTERM', election.resign)`.
      */
-    resign(): Promise<void>;
+    readonly resign: () => Promise<void>;
 }
