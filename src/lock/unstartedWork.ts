@@ -1,0 +1,52 @@
+/*
+ * Recognizes a callback that returns a description of its work instead of doing it.
+ *
+ * For example, `next.handle()` in NestJS returns an Observable, which runs the request handler only when the framework
+ * subscribes to it. By then the lock has been released, so the handler would run unprotected, and nothing would show it.
+ */
+import { badArgument } from '../errors';
+import type { LockError } from '../errors';
+
+/**
+ * Returns the `BAD_ARGUMENT` error for a result that is an Observable or a generator, and undefined for any other.
+ *
+ * @param argument the name of the callback, with which the message begins
+ * @param predicate the words between that name and the kind of the result
+ */
+export function unstartedWorkError(result: unknown, argument: string, predicate = 'returned'): LockError | undefined {
+    if (typeof result !== 'object' || result === null) return undefined;
+    const isObservableResult = isObservable(result);
+    if (!isObservableResult && !isGenerator(result)) return undefined;
+    const [kind, remedy] = isObservableResult
+        ? ['an Observable', 'await lastValueFrom(…)']
+        : ['a generator', 'a for await loop'];
+    return badArgument(
+        argument,
+        `${predicate} ${kind}, whose work would not run under the lock. ` +
+            `Await the work inside the function, for example with ${remedy}.`,
+    );
+}
+
+/**
+ * A `subscribe` method alone proves nothing, because a Redis client or a mailing list has one too. An Observable also
+ * has an operator method, or the member through which the libraries recognize each other's Observables.
+ */
+function isObservable(value: object): boolean {
+    if (!hasMethod(value, 'subscribe')) return false;
+    // RxJS uses the string unless another library has defined the symbol.
+    const { observable = '@@observable' } = Symbol as { observable?: PropertyKey };
+    return [observable, '@@observable', 'pipe', 'lift'].some((name) => hasMethod(value, name));
+}
+
+/**
+ * Checks the shape, which also covers generators that a compiler has translated for an older runtime. The iterators of
+ * arrays and maps have no `throw` method.
+ */
+function isGenerator(value: object): boolean {
+    return hasMethod(value, 'next') && hasMethod(value, 'throw') && hasMethod(value, 'return');
+}
+
+/** Asks with `in` first, because some proxies invent a method for every name that is read, or throw. */
+function hasMethod(value: object, name: PropertyKey): boolean {
+    return name in value && typeof Reflect.get(value, name) === 'function';
+}
