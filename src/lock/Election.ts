@@ -8,10 +8,14 @@ export type Cleanup = () => unknown;
  * something and return a {@link Cleanup}, or run until `lease.signal` aborts. Work that neither of them awaits can
  * outlast the term, and overlap with the next leader.
  *
+ * To run several loops, return `Promise.all([...loops])`. A callback that returns any other object during its term, such
+ * as a timer, ends the election with `BAD_ARGUMENT`. So does an Observable or a generator, from the callback or its
+ * cleanup, because its work would never start.
+ *
  * The candidate waits for both, however long they take, and meanwhile renews a lock that it still has. One TTL after
  * the end of the term, it logs an error, and {@link Election.isHealthy} becomes false.
  */
-export type ElectedCallback = (lease: Lease) => void | Cleanup | Promise<void | Cleanup>;
+export type ElectedCallback = (lease: Lease) => void | Cleanup | Promise<void | Cleanup | readonly unknown[]>;
 
 /**
  * A running candidacy, as returned by `campaign`. It is not a promise, so a component can create it in `open`.

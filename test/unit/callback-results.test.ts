@@ -1,9 +1,12 @@
+import { once } from 'node:events';
 import { Readable } from 'node:stream';
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
+import { blockEventLoop } from '../support/eventLoop';
 import { openObservedLock, TelemetryRecorder } from '../support/telemetry';
+import { waitFor } from '../support/waitFor';
 
 function idle(): void {}
 
@@ -35,13 +38,11 @@ const OTHER_RESULTS: Record<string, unknown> = {
 
 suite('The result of a callback', () => {
     let store: MemoryStore;
-    let recorder: TelemetryRecorder;
     let lock: RedisLock;
 
     setup(async () => {
         store = new MemoryStore();
-        recorder = new TelemetryRecorder();
-        lock = await openObservedLock(recorder, {}, store);
+        lock = await openObservedLock(new TelemetryRecorder(), {}, store);
     });
 
     for (const [description, callback] of Object.entries(UNSTARTED_WORK)) {
@@ -62,4 +63,51 @@ suite('The result of a callback', () => {
             assert.strictEqual(await lock.withLock(null, 'key', () => result), result);
         });
     }
+
+    suite('of a leader', () => {
+        test('can be that of Promise.all over loops that end with the term', async () => {
+            let terms = 0;
+            lock.campaign(null, 'key', ({ signal }) => {
+                terms += 1;
+                return Promise.all([once(signal, 'abort'), once(signal, 'abort')]);
+            });
+            await waitFor(() => terms, 1);
+            store.loseLock('key');
+            await waitFor(() => terms, 2);
+        });
+
+        test('is ignored if the loops have seen the deadline before the signal has aborted', async () => {
+            let terms = 0;
+            lock.campaign(null, 'key', { ttl: 100 }, (lease) => {
+                if (++terms > 1) return undefined;
+                while (lease.isHeld()) blockEventLoop(10);
+                return Promise.allSettled([Promise.resolve()]);
+            });
+            await waitFor(() => terms > 1);
+        });
+
+        test('can be that of Promise.all over functions that return nothing during the term', async () => {
+            const election = lock.campaign(null, 'key', () => Promise.all([Promise.resolve(), Promise.resolve()]));
+            await waitFor(() => election.isLeader);
+            await election.resign();
+            await election.done;
+        });
+
+        test('cannot be an array of cleanup functions', async () => {
+            await assertRejects(lock.campaign(null, 'key', () => Promise.resolve([idle])).done, 'BAD_ARGUMENT');
+        });
+
+        test('cannot be a generator', async () => {
+            const error = await assertRejects(lock.campaign(null, 'key', generateAsync as never).done, 'BAD_ARGUMENT');
+            assert.include(error.message, 'Await the work inside');
+        });
+
+        test('cannot be a cleanup function that returns a generator', async () => {
+            const election = lock.campaign(null, 'key', () => generateAsync);
+            await waitFor(() => election.isLeader);
+            await election.resign();
+            assert.include((await assertRejects(election.done, 'BAD_ARGUMENT')).message, 'cleanup function');
+            assert.isNotNull(await lock.tryAcquire(null, 'key'));
+        });
+    });
 });
