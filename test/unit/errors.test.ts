@@ -2,7 +2,7 @@ import { assert } from 'chai';
 import { ConfigException, ConnectionException } from 'pip-services4-commons-node';
 import { isLockError } from '../../src';
 import { classifyFailure, stallError } from '../../src/connect/failures';
-import { isTransientError, leaseEndedError, serverError, toCallerError } from '../../src/errors';
+import { isTransientError, leaseEndedError, noQuorumError, serverError, toCallerError } from '../../src/errors';
 
 suite('isLockError', () => {
     test('matches any code of the package, or the given one', () => {
@@ -55,6 +55,24 @@ suite('Classification of server replies', () => {
                 [isTransientError(error), isTransientError(await toCallerError(error, undefined))],
                 [isTransient, isTransient],
             );
+        });
+    }
+});
+
+suite('The HTTP status', () => {
+    const refusal = (reply: string): Error =>
+        classifyFailure(Object.assign(new Error(reply), { name: 'ReplyError' }), 'redis:6379', 'opening');
+
+    for (const [description, error, status] of [
+        ['an outage', serverError('CONNECTION_FAILED', 'redis:6379', 'is down.'), 503],
+        ['a missing quorum', noQuorumError([]), 503],
+        ['a full server', refusal('OOM command not allowed'), 503],
+        ['a wrong password', refusal('WRONGPASS invalid username-password pair'), 500],
+        ['a bad certificate', classifyFailure(new Error('self-signed certificate'), 'redis:6379', 'opening'), 500],
+        ['a lost lock', leaseEndedError('LOCK_LOST', ['key'], 'expired'), 500],
+    ] as const) {
+        test(`of ${description} is ${status}`, async () => {
+            assert.propertyVal(await toCallerError(error, undefined), 'status', status);
         });
     }
 });
