@@ -1,6 +1,12 @@
 import { assert } from 'chai';
-import { BadRequestException } from 'pip-services4-commons-node';
+import {
+    ApplicationExceptionFactory,
+    BadRequestException,
+    ErrorDescriptionFactory,
+    InvalidStateException,
+} from 'pip-services4-commons-node';
 import { isLockError } from '../../src';
+import type * as errors from '../../src/errors';
 import { assertRejects } from '../support/assertRejects';
 import { createLock } from '../support/locks';
 
@@ -25,6 +31,26 @@ suite('isLockError', () => {
         assert.isFalse(isLockError(new BadRequestException('trace', 'INVALID_ORDER', 'The order is invalid.')));
         for (const code of ['ECONNRESET', 'toString'])
             assert.isFalse(isLockError(Object.assign(new Error(), { code })));
+    });
+
+    test("returns false for another component's error with one of the codes", () => {
+        const error = new InvalidStateException(undefined, 'NOT_OPENED', 'The database is not open.');
+        assert.isFalse(isLockError(error));
+        assert.isFalse(isLockError(error, 'NOT_OPENED'));
+    });
+
+    test('returns false for a lock error of another service', () => {
+        assert.isFalse(isLockError(ApplicationExceptionFactory.create(ErrorDescriptionFactory.create(notOpened))));
+    });
+
+    test('recognizes the errors of a second copy of the package', () => {
+        const path = require.resolve('../../src/errors');
+        const firstCopy = require.cache[path];
+        Reflect.deleteProperty(require.cache, path);
+        const secondCopy = module.require(path) as typeof errors;
+        require.cache[path] = firstCopy;
+        assert.notStrictEqual(secondCopy.isLockError, isLockError);
+        assert.isTrue(isLockError(secondCopy.closedError(), 'CLOSED'));
     });
 
     test('returns false for values that are not errors', () => {
