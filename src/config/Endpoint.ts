@@ -2,6 +2,7 @@
 import { isIPv6 } from 'node:net';
 import type { ConfigParams } from 'pip-services4-components-node';
 import { badOption } from '../errors';
+import { ineffectiveTlsError } from './parameterNames';
 import { parseBoolean, readText } from './settings';
 import type { Settings } from './settings';
 
@@ -88,14 +89,20 @@ function parseUri(uri: string): Location {
     if (url === null || url.hash !== '') throw malformedUri();
     const protocol = url.protocol.slice(0, -1);
     if (!isSocket && (!PROTOCOLS.includes(protocol) || !/^[^,]+$/.test(url.hostname))) throw malformedUri();
+    // In `unix://redis.sock`, the file name is parsed as a host. Without a path, ioredis would connect to localhost.
+    if (isSocket && url.pathname === '') throw malformedUri();
 
     const query = url.searchParams;
-    const db = (isSocket ? '' : url.pathname.slice(1)) || query.get('db') || undefined;
-    const family = query.get('family') || undefined;
-    if (!/^\d*$/.test(db ?? '') || !/^[046]?$/.test(family ?? '')) throw malformedUri();
     if ([...query.keys()].some((name) => !URI_PARAMETERS.includes(name))) {
-        throw badOption('connection.uri', `has an unknown query parameter. Use only ${URI_PARAMETERS.join(', ')}.`);
+        throw badOption(
+            'connection.uri',
+            `has an unknown query parameter. Use only ${URI_PARAMETERS.join(', ')}. ` +
+                'Other settings belong in the options section, such as options.key_prefix.',
+        );
     }
+    const db = readUriValue(query, 'db', isSocket ? '' : url.pathname.slice(1));
+    const family = readUriValue(query, 'family', '');
+    if (!/^\d*$/.test(db ?? '') || !/^[046]?$/.test(family ?? '')) throw malformedUri();
 
     const tlsSwitches = [...query]
         .filter(([name]) => name === 'tls' || name === 'ssl')
@@ -106,10 +113,17 @@ function parseUri(uri: string): Location {
         port: url.port === '' ? undefined : parsePort('The port in connection.uri', url.port),
         db: db === undefined ? undefined : Number(db),
         family: family === undefined ? undefined : Number(family),
-        username: decode(url.username) || query.get('username') || undefined,
-        password: decode(url.password) || query.get('password') || undefined,
+        username: readUriValue(query, 'username', decode(url.username)),
+        password: readUriValue(query, 'password', decode(url.password)),
         tlsSwitches,
     };
+}
+
+/** @param inlineValue the value from the part of the URI before the query, or an empty string */
+function readUriValue(query: URLSearchParams, name: string, inlineValue: string): string | undefined {
+    const [value, otherValue] = new Set([inlineValue, ...query.getAll(name)].filter((text) => text !== ''));
+    if (otherValue !== undefined) throw badOption('connection.uri', `has two different values for ${name}.`);
+    return value;
 }
 
 function decode(component: string): string {
@@ -141,6 +155,8 @@ function readTlsSwitches(connection: ConfigParams): TlsSwitch[] {
 }
 
 function tlsSwitch(name: string, text: string): TlsSwitch {
+    // `ConfigParams` keeps this much of `tls: {}`.
+    if (text === '[object Object]') throw ineffectiveTlsError(name);
     return [name, parseBoolean(name, text)];
 }
 

@@ -1,6 +1,3 @@
-import { isUint8Array } from 'node:util/types';
-import { ConfigParams } from 'pip-services4-components-node';
-import { badArgument, badOption } from '../errors';
 import type { DEFAULTS } from './settings';
 
 /** Admits `undefined` explicitly, so that an environment variable fits under `exactOptionalPropertyTypes`. */
@@ -36,7 +33,8 @@ type TlsSection = Section<{
 
 /**
  * The configuration of a `RedisLock` as a plain object, with the sections and names of a container's YAML file.
- * Durations are in milliseconds. `RedisLock` lists the parameters and their defaults.
+ * Durations are in milliseconds. `RedisLock` lists the parameters and their defaults. A name that the lock would
+ * ignore is rejected with `BAD_OPTION`. A value that is `undefined` or blank counts as unset.
  *
  * @example
  * ```ts
@@ -51,33 +49,4 @@ export interface LockConfig {
     /** For Sentinels that require authentication. */
     readonly sentinel_credential?: CredentialSection;
     readonly options?: Section<Omit<typeof DEFAULTS, `tls.${string}`> & { tls: TlsSection }>;
-}
-
-/**
- * @internal
- * @throws BadRequestException `BAD_ARGUMENT`. The value is not repeated, because it may be a URI with a password.
- * @throws ConfigException `BAD_OPTION` for a `logger` or `telemetry`, which other libraries accept here
- */
-export function toConfigParams(config: ConfigParams | LockConfig): ConfigParams {
-    if (typeof config !== 'object' || config === null || Array.isArray(config)) {
-        throw badArgument('config', 'must be ConfigParams, or an object such as { connection: { uri } }.');
-    }
-    // These keep their contents out of sight, so they would pass for an empty configuration.
-    if (config instanceof URL) throw badArgument('config', 'must not be a URL object. Use its href as the URI.');
-    if ('then' in config) throw badArgument('config', 'must not be a Promise. Await it first.');
-    if (Symbol.iterator in config)
-        throw badArgument('config', 'must be a plain object, not a Map or another collection.');
-    if ('logger' in config) throw badOption('logger', 'is not a parameter. Call setLogger(logger) instead.');
-    if ('telemetry' in config) throw badOption('telemetry', 'is not a parameter. Call addListener(listener) instead.');
-    // An application can have its own copy of the class.
-    return 'getKeys' in config ? config : ConfigParams.fromTuples(...toTuples(config, ''));
-}
-
-/** `ConfigParams.fromValue` would turn an empty section into a value, and a Buffer into a section. */
-function toTuples(section: object, prefix: string): unknown[] {
-    return Object.entries(section).flatMap(([name, value]: [string, unknown]) => {
-        if (isUint8Array(value)) return [prefix + name, Buffer.from(value).toString()];
-        const isSection = typeof value === 'object' && value !== null;
-        return isSection ? toTuples(value, `${prefix}${name}.`) : [prefix + name, value ?? null];
-    });
 }

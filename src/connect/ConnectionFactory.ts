@@ -4,12 +4,7 @@ import { asContext } from '../context';
 import type { LockContext } from '../context';
 import { badOption } from '../errors';
 import { hasUnpairedSurrogate, UNPAIRED_SURROGATE } from '../keys';
-import {
-    hasConnections,
-    resolveCredentials,
-    resolveEndpoints,
-    validateConnectionConfig,
-} from '../config/connectionConfig';
+import { hasConnections, resolveCredentials, resolveEndpoints } from '../config/connectionConfig';
 import {
     createDriver,
     createDriverLike,
@@ -21,6 +16,7 @@ import {
 import type { IoredisClient, Refresh } from './ioredis/createDriver';
 import type { Driver } from './ioredis/Driver';
 import { RedisConnection } from './RedisConnection';
+import { validateNames } from '../config/parameterNames';
 import { namesInSection, readSettings } from '../config/settings';
 import type { Settings } from '../config/settings';
 
@@ -63,7 +59,7 @@ export class ConnectionFactory {
 
     /** @throws ConfigException `BAD_OPTION` */
     configure(config: ConfigParams): void {
-        validateConnectionConfig(config);
+        validateNames(config);
         this.#settings = readSettings(config);
         // The caller may go on to change its object.
         this.#config = ConfigParams.fromTuples(...config.getKeys().flatMap((name) => [name, config.get(name)]));

@@ -1,6 +1,6 @@
 /* Interprets the arguments of the constructor of `RedisLock`. */
 import type { ConfigParams } from 'pip-services4-components-node';
-import { toConfigParams } from '../config/LockConfig';
+import { isRedisClient, toConfigParams } from '../config/plainConfig';
 import type { IoredisClient } from '../connect/ConnectionFactory';
 import { badArgument } from '../errors';
 import { MemoryStore } from '../store/memory/MemoryStore';
@@ -40,6 +40,6 @@ export function readSource(source: unknown, extraArguments: readonly unknown[]):
     }
     if (source instanceof MemoryStore) return { kind: 'store', store: source };
     // The client of another Redis library counts too, so that its error says that ioredis is required.
-    if ('duplicate' in source || 'eval' in source) return { kind: 'client', client: source as IoredisClient };
+    if (isRedisClient(source)) return { kind: 'client', client: source as IoredisClient };
     return { kind: 'config', config: toConfigParams(source) };
 }

@@ -25,7 +25,7 @@ const INVALID_VALUES: readonly [name: string, value: Settings[string], message: 
     ['options.tls', true, /connection\.tls/],
     ['options.tls.ca', '/nowhere.pem', /readable PEM file/],
     ['connection.hots', 'one', /unknown.*connection\.host/],
-    ['connection.password', SECRET, /unknown/],
+    ['connection.password', SECRET, /credential\.password/],
     ['connection.tls', 'maybe', /true or false/],
     ['connection.protocol', 'tls', /rediss/],
     ['connection.port', 70_000, /1 to 65535/],
@@ -39,6 +39,9 @@ const INVALID_VALUES: readonly [name: string, value: Settings[string], message: 
     ['connection.uri', `redis://:${SECRET}/1@one`, /%2F/],
     ['connection.uri', `redis://user:12?${SECRET}@one`, /unknown query parameter/],
     ['connection.uri', 'rediss://one?tls=false', /turns TLS off/],
+    ['connection.uri', 'redis://one/1?db=2', /two different values for db/],
+    ['connection.uri', `redis://:${SECRET}@one?password=other`, /two different values for password/],
+    ['connection.uri', 'unix://redis.sock', /must have the format/],
     ['credential.pasword', SECRET, /unknown.*credential\.password/],
     ['credential', SECRET, /must be a section/],
     ['password', SECRET, /credential\.password/],
@@ -50,6 +53,8 @@ const INVALID_VALUES: readonly [name: string, value: Settings[string], message: 
     ['sentinelCredential.password', SECRET, /Did you mean sentinel_credential\?/],
     ['db', 2, /options\.db_num/],
     ['tls', true, /does not turn TLS on/],
+    ['enableTLS', true, /does not turn TLS on/],
+    ['url', `rediss://:${SECRET}@one`, /connection\.uri/],
 ];
 
 function redlock(...ports: number[]): Settings {
@@ -87,7 +92,9 @@ suite('Configuration validation', () => {
     }
 
     test('allows sections that belong to something else', () => {
-        assert.doesNotThrow(() => createLock({ collection: 'a', 'actions.ttl': 1, 'dependencies.logger': 'b' }));
+        assert.doesNotThrow(() =>
+            createLock({ collection: 'a', 'actions.ttl': 1, 'dependencies.logger': 'b', prefix: 'c' }),
+        );
     });
 
     for (const [description, settings, message] of INVALID_COMBINATIONS) {

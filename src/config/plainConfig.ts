@@ -1,0 +1,128 @@
+/* Converts a plain object into `ConfigParams`. No message repeats a value, because it may be or contain a password. */
+import { isUint8Array } from 'node:util/types';
+import { ConfigParams } from 'pip-services4-components-node';
+import { badArgument, badOption } from '../errors';
+import type { LockConfig } from './LockConfig';
+import { ineffectiveTlsError, isSectionName, rejectIgnoredNames } from './parameterNames';
+
+/** A full name, such as `connection.host`, and what the caller has put there. */
+type Entry = readonly [name: string, value: unknown];
+
+const TLS_SWITCH_PATTERN = /(^|\.)(tls|ssl)$/;
+const BOOLEAN_PARAMETER_PATTERN = /(^|\.)(tls|ssl|auto_renew|reject_unauthorized)$/;
+
+/**
+ * Returns `ConfigParams` as they are. Converts a plain object, and rejects whatever the lock would ignore in it.
+ *
+ * @throws BadRequestException `BAD_ARGUMENT` if `config` is neither
+ * @throws ConfigException `BAD_OPTION`, naming the parameter
+ */
+export function toConfigParams(config: ConfigParams | LockConfig): ConfigParams {
+    if (typeof config !== 'object' || config === null || Array.isArray(config)) {
+        throw badArgument('config', 'must be ConfigParams, or an object such as { connection: { uri } }.');
+    }
+    // An application can have its own copy of the class.
+    if ('getKeys' in config) return config;
+    const mistake = describeMistake(config);
+    if (mistake !== undefined) throw badArgument('config', mistake);
+
+    const entries = flatten(config, '');
+    const setEntries = entries.filter(([, value]) => !isBlank(value));
+    for (const entry of setEntries) rejectTlsObject(entry);
+    rejectIgnoredNames(namesOf(setEntries), namesOf(entries));
+    for (const entry of setEntries) validateValue(entry);
+    rejectBlankTlsSection(entries, setEntries);
+    return ConfigParams.fromTuples(...entries.flatMap(([name, value]) => [name, toParameterValue(value)]));
+}
+
+/** Tests whether an object is a client of ioredis or of another Redis library. */
+export function isRedisClient(value: object): boolean {
+    return 'duplicate' in value || 'eval' in value;
+}
+
+/**
+ * Lists the parameters by their full names. It descends only into known sections, so it ends even if the object has a
+ * cycle. `ConfigParams.fromValue` is no substitute: it turns an empty section into a value, and a Buffer into a section.
+ */
+function flatten(section: object, prefix: string): Entry[] {
+    return Object.entries(section).flatMap(([ownName, value]: Entry): Entry[] => {
+        const name = prefix + ownName;
+        if (typeof value !== 'object' || value === null || !isSectionName(name)) return [[name, value]];
+        validateSection(name, value);
+        return flatten(value, `${name}.`);
+    });
+}
+
+function validateSection(name: string, section: object): void {
+    if (Array.isArray(section)) {
+        if (/^(connection|(sentinel_)?credential)s$/.test(name)) return;
+        throw badOption(name, 'must be an object, not an array. A list of servers belongs in connections.');
+    }
+    const mistake = describeMistake(section);
+    if (mistake !== undefined) throw badOption(name, mistake);
+    if (name === 'options.tls' && Object.keys(section).length === 0) throw ineffectiveTlsError(name);
+}
+
+/** Recognizes the objects whose properties are not parameters. Most of them would pass for an empty section. */
+function describeMistake(value: object): string | undefined {
+    if (value instanceof URL) return 'must not be a URL object. Use its href as the URI.';
+    if ('then' in value) return 'must not be a Promise. Await it first.';
+    if (Symbol.iterator in value) return 'must not be an array, a Map or another collection.';
+    if (!isRedisClient(value)) return undefined;
+    return (
+        'must not be a Redis client. Pass one ioredis client to the constructor, as in new RedisLock(client), ' +
+        'or give the address of each server as its uri.'
+    );
+}
+
+/** An object such as `tls: {}` is how ioredis turns TLS on. This mistake is reported first, in any section. */
+function rejectTlsObject([name, value]: Entry): void {
+    if (typeof value !== 'object' || value === null) return;
+    if (TLS_SWITCH_PATTERN.test(name)) throw ineffectiveTlsError(name);
+    if ('tls' in value && Boolean(value.tls)) throw ineffectiveTlsError(`${name}.tls`);
+}
+
+function validateValue([name, value]: Entry): void {
+    if (typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint' || isUint8Array(value))
+        return;
+    if (typeof value === 'boolean') {
+        // For example, `key_prefix: isTest && 'test:'` would give the prefix "false".
+        if (BOOLEAN_PARAMETER_PATTERN.test(name)) return;
+        throw badOption(name, 'must not be true or false. Use undefined to leave it unset.');
+    }
+    const mistake = typeof value === 'object' && value !== null ? describeMistake(value) : undefined;
+    throw badOption(name, mistake ?? `must be a single value such as a string, but its type is ${typeof value}.`);
+}
+
+/**
+ * With ioredis, `tls: { ca: process.env.CA }` turns TLS on even if the variable is unset. Here an unset value has no
+ * effect, so the password would be sent in clear text. Such a section is harmless if another parameter decides on TLS.
+ */
+function rejectBlankTlsSection(entries: readonly Entry[], setEntries: readonly Entry[]): void {
+    const decidesOnTls = ([name, value]: Entry): boolean =>
+        isTlsOption(name) ||
+        TLS_SWITCH_PATTERN.test(name) ||
+        /(^|\.)protocol$/.test(name) ||
+        (/(^|\.)uri$/.test(name) && /^\s*(rediss|valkeys):|[?&](tls|ssl)=/i.test(String(value)));
+    if (namesOf(entries).some(isTlsOption) && !setEntries.some(decidesOnTls)) {
+        const text =
+            'has no values, so it does not turn TLS on. Set connection.tls: true, or false if you want no TLS.';
+        throw badOption('options.tls', text);
+    }
+}
+
+function isTlsOption(name: string): boolean {
+    return name.startsWith('options.tls.');
+}
+
+function isBlank(value: unknown): boolean {
+    return value === undefined || value === null || (typeof value === 'string' && value.trim() === '');
+}
+
+function namesOf(entries: readonly Entry[]): string[] {
+    return entries.map(([name]) => name);
+}
+
+function toParameterValue(value: unknown): unknown {
+    return isUint8Array(value) ? Buffer.from(value).toString() : (value ?? null);
+}
