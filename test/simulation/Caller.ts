@@ -21,6 +21,7 @@ const MULTI_KEY_SHARE: Record<Workload, number> = {
     nested: 0.5,
     races: 0,
     saturated: 0.3,
+    longHolds: 0,
 };
 /** How often a worker tries to resume its lock while the calls fail. */
 const MAX_RESUME_ATTEMPTS = 30;
@@ -72,7 +73,10 @@ export class Caller {
 
     async run(): Promise<void> {
         const { random, time, workload } = this.#simulator;
-        if (workload === 'saturated') return this.#saturate();
+        if (workload === 'saturated') {
+            const keys = random.chance(MULTI_KEY_SHARE[workload]) ? KEYS : random.pick(KEYS);
+            return this.saturate(keys, 1, SATURATING_HOLD_MS);
+        }
         for (let round = random.between(1, 4); round > 0; round -= 1) {
             while (!(await this.#completes(this.#runOperation()))) await time.sleep(100);
             await time.sleep(random.between(0, 500));
@@ -92,16 +96,20 @@ export class Caller {
     }
 
     /** Takes the same keys back to back, for as long as one of the early multi-key calls has not been served. */
-    async #saturate(): Promise<void> {
-        const { faultsEndAt, random, time, workload } = this.#simulator;
-        const keys = random.chance(MULTI_KEY_SHARE[workload]) ? KEYS : random.pick(KEYS);
-        const holdOnce = async (): Promise<void> => {
-            await this.#open();
-            await this.#holdFor(SATURATING_HOLD_MS, 'withLock', this.#request(keys, 1, { timeout: Infinity }));
-        };
+    async saturate(keys: Request['keys'], limit: number, holdMs: number): Promise<void> {
+        const { faultsEndAt, time } = this.#simulator;
         do {
-            if (!(await this.#completes(holdOnce()))) await time.sleep(100);
+            await this.holdOnce(keys, limit, holdMs);
         } while (time.now < faultsEndAt || this.#checker.progress.hasMultiKeyWaitBefore(faultsEndAt));
+    }
+
+    /** Waits for the keys without a timeout, and holds them for the given time. It starts over after an error. */
+    async holdOnce(keys: Request['keys'], limit: number, holdMs: number): Promise<void> {
+        const hold = async (): Promise<void> => {
+            await this.#open();
+            await this.#holdFor(holdMs, 'withLock', this.#request(keys, limit, { timeout: Infinity }));
+        };
+        while (!(await this.#completes(hold()))) await this.#simulator.time.sleep(100);
     }
 
     /** Runs a critical section that does nothing but last. */
@@ -238,8 +246,8 @@ export class Caller {
         }
     }
 
-    #beginWait({ keys, limit }: Request): () => void {
-        return this.#checker.progress.beginWait([keys].flat(), limit);
+    #beginWait({ context, keys, limit }: Request): () => void {
+        return this.#checker.progress.beginWait([keys].flat(), limit, traceIdOf(context));
     }
 
     #waitFor<T>(request: Request, acquiring: Promise<T>): Promise<T> {

@@ -13,6 +13,8 @@ interface Wait {
     readonly keys: readonly string[];
     /** How many holders the lock admits. */
     readonly limit: number;
+    /** It is part of each holder id of the call. */
+    readonly traceId: string | undefined;
     readonly startedAt: number;
     /** Infinity while it lasts. */
     endedAt: number;
@@ -45,13 +47,37 @@ const WAIT_RECOVERY_MS = 2500;
 /** For how long a multi-key call at first keeps a key unused. Later that grows, by at most the time it has waited. */
 const INITIAL_PATIENCE_MS = 100;
 
+/*
+ * The bounds on the wait of a call for two keys. They follow from the rules of MultiKeyPolicy, as follows.
+ *
+ * They count from the moment at which no earlier call is waiting any more. From then on, the call is the first in every
+ * queue that it joins, so it gets any one key as soon as the current holders have left. Call the longest time that this
+ * takes a "turn": it is the longest hold that the call meets, plus the time to pass the key on.
+ *
+ * An attempt waits for one key and then for the other, so it lasts at most two turns. It can fail in only two ways:
+ *
+ * - The patience runs out, which is possible only while it is shorter than a turn. The patience then becomes at least
+ *   3/4 of the time waited so far: half of that time, multiplied by at least 1.5.
+ * - The further key is out of order, and the call does not wait for it. Such an attempt lasts at most one turn. It
+ *   happens at most once before the first expiry of the patience, once after it, and never after the second.
+ *
+ * So once the call has waited for 4/3 of a turn, its next expiry raises the patience to a whole turn, and is its last.
+ * At worst, it then gives up its keys three more times: out of order, at that expiry, and out of order again. The wait is
+ * longest if the first expiry comes just too early, and is followed by an attempt out of order (one turn), an attempt
+ * that expires (two turns), and the attempt that succeeds (two turns).
+ */
+const TURNS_UNTIL_PATIENCE_SUFFICES = 4 / 3;
+const MAX_LATER_YIELDS = 3;
+const MAX_TURNS = TURNS_UNTIL_PATIENCE_SUFFICES + 5;
+
 /**
  * Checks that the lock makes progress, at every fault level, whenever the faults so far have healed:
  *
  * 1. Every holder id of a live client in Redis belongs to a lease, a call in progress or a retention.
  * 2. A call that waits gets the lock soon after it could have had it. This covers calls that go on to time out, and
  *    candidates, so an election with a live candidate has a leader.
- * 3. Of simultaneous tries on a free key, one wins.
+ * 3. A multi-key call gets its keys within a few holds of other callers, even if the keys are never free together.
+ * 4. Of simultaneous tries on a free key, one wins.
  */
 export class ProgressChecker {
     readonly #simulator: Simulator;
@@ -85,9 +111,9 @@ export class ProgressChecker {
      * Records that a call of the current machine wants the keys.
      * @returns a function to call when it has them or has given up. Further calls do nothing.
      */
-    beginWait(keys: readonly string[], limit: number): () => void {
+    beginWait(keys: readonly string[], limit: number, traceId: string | undefined): () => void {
         const { time } = this.#simulator;
-        const wait = { machine: time.machine, keys, limit, startedAt: time.now, endedAt: Infinity };
+        const wait = { machine: time.machine, keys, limit, traceId, startedAt: time.now, endedAt: Infinity };
         this.#waits.push(wait);
         return () => {
             if (wait.endedAt !== Infinity) return;
@@ -142,9 +168,59 @@ export class ProgressChecker {
     #checkWait(wait: Wait): void {
         const { disturbedUntil, time } = this.#simulator;
         if (time.now < Math.max(wait.startedAt + PROMPT_MS, disturbedUntil + WAIT_RECOVERY_MS)) return;
+        if (wait.keys.length > 1) this.#checkMultiKeyWait(wait);
         const dueTimes = wait.keys.flatMap((key) => [this.#inUseUntil(key, wait) + PROMPT_MS, this.#blockedUntil(key)]);
         if (time.now <= Math.max(...dueTimes)) return;
         this.#reportViolation(`lock ${wait.keys.join()} stayed unused while ${wait.machine?.name} was waiting`);
+    }
+
+    /** Applies the bounds that are derived above. */
+    #checkMultiKeyWait(wait: Wait): void {
+        const { servers, time } = this.#simulator;
+        const firstSince = this.#firstInQueuesSince(wait);
+        if (time.now <= firstSince) return;
+        const tenures = servers
+            .flatMap((server) => wait.keys.flatMap((key) => this.#history.ledger.tenures(server, key)))
+            .filter(({ endsAt }) => endsAt > firstSince);
+        const isOwn = ({ holderId }: Tenure): boolean =>
+            this.#machineOf(holderId) === wait.machine && parseHolderId(holderId)?.traceId === wait.traceId;
+        const holdTimes = tenures
+            .filter((tenure) => !isOwn(tenure))
+            .map(({ endsAt, startedAt }) => Math.min(endsAt, time.now) - Math.max(startedAt, firstSince));
+        const longestHold = Math.max(0, ...holdTimes);
+        const turn = longestHold + PROMPT_MS;
+        const lateFrom = firstSince + TURNS_UNTIL_PATIENCE_SUFFICES * turn;
+        // Each attempt has its own holder id.
+        const lateYields = new Set(
+            tenures
+                .filter((tenure) => isOwn(tenure) && tenure.endsAt > lateFrom && tenure.endsAt <= time.now)
+                .map(({ holderId }) => holderId),
+        );
+        const waitedMs = time.now - firstSince;
+        if (waitedMs <= MAX_TURNS * turn && lateYields.size <= MAX_LATER_YIELDS) return;
+        this.#reportViolation(
+            `${wait.machine?.name} has waited ${Math.round(waitedMs)} ms for lock ${wait.keys.join()} beside holds of ` +
+                `at most ${Math.round(longestHold)} ms, and has given up its keys ${lateYields.size} times after it ` +
+                'should have had enough patience',
+        );
+    }
+
+    /** Since when nobody has been ahead of the call in the queues of its keys. Infinity if somebody may still be. */
+    #firstInQueuesSince(wait: Wait): number {
+        const { disturbedUntil, servers } = this.#simulator;
+        // A ticket dates from the first refusal, which a fault can delay.
+        const hasTicketAt = Math.max(wait.startedAt, disturbedUntil + WAIT_RECOVERY_MS) + PROMPT_MS;
+        const earlierWaits = this.#waits.filter(
+            (other) =>
+                other !== wait && other.startedAt < hasTicketAt && other.keys.some((key) => wait.keys.includes(key)),
+        );
+        // A dead waiter stays queued until its reservation has expired, and `resume` passes a lock on without queueing.
+        const unlistedTenures = servers.flatMap((server) =>
+            wait.keys
+                .flatMap((key) => this.#history.ledger.tenures(server, key))
+                .filter(({ holderId }) => this.#isUnreleasable(holderId, server) || parseHolderId(holderId)?.isResumed),
+        );
+        return Math.max(hasTicketAt, ...earlierWaits.map(endOf), ...unlistedTenures.map(({ endsAt }) => endsAt));
     }
 
     /** Until when other callers have used the key, or waited for it, in a way that excludes this one. */

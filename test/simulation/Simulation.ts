@@ -1,17 +1,20 @@
 import { ConfigParams } from 'pip-services4-components-node';
 import { RedisLock } from '../../src/index';
 import * as scripts from '../../src/store/redis/scripts';
-import { Caller } from './Caller';
+import { Caller, KEYS } from './Caller';
 import { InvariantChecker } from './InvariantChecker';
 import { Nemesis } from './Nemesis';
 import { FAULT_WINDOW_MS, MAX_TTL_MS } from './Simulator';
-import type { Simulator } from './Simulator';
+import type { Simulator, Workload } from './Simulator';
 import type { Machine } from './VirtualTime';
 
 const HOLDER_ID_MODULE_PATH = require.resolve('../../src/store/holderId');
 const holderIdModule = require(HOLDER_ID_MODULE_PATH) as object;
 
 const RACE_INTERVAL_MS = 250;
+
+/** In these workloads, the simulation starts each caller with a task. In the others, the callers choose their own. */
+const PLANNED_WORKLOADS: ReadonlySet<Workload> = new Set(['races', 'longHolds']);
 
 export interface Outcome {
     /** The first violation, if there is one. */
@@ -62,11 +65,12 @@ export class Simulation {
         }
         if (faultLevel === 'failover') nemesis.planFailover(FAULT_WINDOW_MS);
         if (workload === 'races') this.#planRaces();
+        if (workload === 'longHolds') this.#planLongHolds();
         this.#checker.progress.start();
-        const faultsEndAt = faultLevel === 'none' && workload !== 'races' ? 0 : this.#simulator.faultsEndAt;
+        const faultsEndAt = faultLevel === 'none' && !PLANNED_WORKLOADS.has(workload) ? 0 : this.#simulator.faultsEndAt;
         const isDone = (): boolean =>
             time.now > faultsEndAt && [...this.#activeCallers.values()].every(({ isDead }) => isDead);
-        await this.#expect(isDone, 60_000, 'a caller never finished');
+        await this.#expect(isDone, workload === 'longHolds' ? 240_000 : 60_000, 'a caller never finished');
         // A lock that was left behind must be noticed before closing the clients excuses it, or it expires.
         const settledAt = this.#checker.progress.nextVerdictAt();
         await this.#expect(() => time.now > settledAt, 60_000, 'the faults never healed');
@@ -88,6 +92,24 @@ export class Simulation {
         for (let delay = 0; delay < FAULT_WINDOW_MS; delay += RACE_INTERVAL_MS) {
             const keys = random.chance(0.6) ? [`race${delay}`] : [`race${delay}a`, `race${delay}b`];
             time.after(delay, () => race(keys), null);
+        }
+    }
+
+    /** Keeps each key busy with holds of several seconds, while a few calls wait for all keys. */
+    #planLongHolds(): void {
+        const { limits, random } = this.#simulator;
+        const start = (delayMs: number, run: (caller: Caller) => Promise<void>): void =>
+            this.#startCaller(...random.pick([...this.#locks]), delayMs, run);
+        const typicalHoldMs = random.between(4000, 9000);
+        for (const key of KEYS) {
+            const [delayMs, holdMs] = [random.between(0, 1000), typicalHoldMs + random.between(-500, 500)];
+            const limit = limits.includes(Infinity) ? Infinity : 1;
+            start(delayMs, (caller) => caller.saturate(key, limit, holdMs));
+            // The second reader overlaps with the first, so that the key never becomes free by itself.
+            if (limit > 1) start(delayMs + holdMs / 2, (caller) => caller.saturate(key, limit, holdMs));
+        }
+        for (let count = random.between(1, 2); count > 0; count -= 1) {
+            start(random.between(1000, FAULT_WINDOW_MS - 500), (caller) => caller.holdOnce(KEYS, 1, 100));
         }
     }
 
@@ -135,7 +157,11 @@ export class Simulation {
             }),
         );
         this.#locks.set(machine, lock);
-        for (let count = this.#simulator.workload === 'races' ? 0 : random.between(1, 3); count > 0; count -= 1) {
+        for (
+            let count = PLANNED_WORKLOADS.has(this.#simulator.workload) ? 0 : random.between(1, 3);
+            count > 0;
+            count -= 1
+        ) {
             this.#startCaller(machine, lock, random.between(0, 1000), (caller) => caller.run());
         }
     }

@@ -40,8 +40,10 @@ export type FaultLevel = 'none' | 'mild' | 'restarts' | 'network' | 'failover' |
  * - `nested`: calls that nest the keys in the reverse of their sorted order, beside multi-key calls.
  * - `races`: all machines try a new key at the same moment.
  * - `saturated`: the keys stay busy for as long as the first multi-key calls wait.
+ * - `longHolds`: the same, but each key has its own worker or overlapping readers, whose holds last several seconds.
  */
-export type Workload = 'mixed' | 'singleKey' | 'multiKey' | 'jobs' | 'privateKeys' | 'nested' | 'races' | 'saturated';
+export type Workload =
+    'mixed' | 'singleKey' | 'multiKey' | 'jobs' | 'privateKeys' | 'nested' | 'races' | 'saturated' | 'longHolds';
 
 /**
  * What becomes of a primary when its replica is promoted. In the end, it is always a replica of the new primary.
@@ -121,6 +123,7 @@ export class Simulator {
             'races',
             'saturated',
         ]);
+        if (this.workload === 'saturated') this.workload = this.random.pick(['saturated', 'longHolds']);
         this.#clockFault = this.random.chance(0.5) ? 'suspend' : 'step';
         this.time.reset();
         this.restartCount = 0;
