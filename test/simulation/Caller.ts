@@ -22,6 +22,7 @@ const MULTI_KEY_SHARE: Record<Workload, number> = {
     races: 0,
     saturated: 0.3,
     longHolds: 0,
+    brokenKey: 0,
 };
 /** How often a worker tries to resume its lock while the calls fail. */
 const MAX_RESUME_ATTEMPTS = 30;

@@ -70,6 +70,8 @@ export class FakeServer {
     readonly afterScript = new Ambushes<[call: ScriptCall, reply: Reply]>();
     /** While it is set, every script gets this error reply instead of running. */
     scriptError: Error | undefined;
+    /** While it is set, every script on this lock key gets an error reply instead of running. */
+    brokenKey: string | undefined;
     /** Its replica and the link to it, if it has ever had one. */
     replica: FakeServer | undefined;
     link: ReplicationLink | undefined;

@@ -78,6 +78,8 @@ const MAX_TURNS = TURNS_UNTIL_PATIENCE_SUFFICES + 5;
  *    candidates, so an election with a live candidate has a leader.
  * 3. A multi-key call gets its keys within a few holds of other callers, even if the keys are never free together.
  * 4. Of simultaneous tries on a free key, one wins.
+ *
+ * One check applies during a fault: a multi-key call does not block its healthy key while its other key fails.
  */
 export class ProgressChecker {
     readonly #simulator: Simulator;
@@ -95,6 +97,7 @@ export class ProgressChecker {
     start(): void {
         const check = (): void => {
             this.#checkHolderIds();
+            this.#checkHealthyKeys();
             for (const wait of this.#waits) if (isWaiting(wait)) this.#checkWait(wait);
             this.start();
         };
@@ -161,6 +164,19 @@ export class ProgressChecker {
                     const state = holders.includes(holderId) ? 'locked for' : 'awaited by';
                     this.#reportViolation(`lock ${key} is ${state} a call that has ended (${holderId})`);
                 }
+            }
+        }
+    }
+
+    /** While a key is broken, every call needs it, and so no call has a lease that would justify keeping another key. */
+    #checkHealthyKeys(): void {
+        const { ledger } = this.#history;
+        const { servers, time } = this.#simulator;
+        const isOverdue = ({ startedAt }: Tenure): boolean => time.now > startedAt + INITIAL_PATIENCE_MS + PROMPT_MS;
+        for (const server of servers.filter(({ brokenKey }) => brokenKey !== undefined)) {
+            for (const key of ledger.keys(server)) {
+                if (!ledger.currentTenures(server, key).some(isOverdue)) continue;
+                this.#reportViolation(`lock ${key} is blocked by a call whose other key is failing`);
             }
         }
     }

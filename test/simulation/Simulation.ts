@@ -14,7 +14,7 @@ const holderIdModule = require(HOLDER_ID_MODULE_PATH) as object;
 const RACE_INTERVAL_MS = 250;
 
 /** In these workloads, the simulation starts each caller with a task. In the others, the callers choose their own. */
-const PLANNED_WORKLOADS: ReadonlySet<Workload> = new Set(['races', 'longHolds']);
+const PLANNED_WORKLOADS: ReadonlySet<Workload> = new Set(['races', 'longHolds', 'brokenKey']);
 
 export interface Outcome {
     /** The first violation, if there is one. */
@@ -60,12 +60,14 @@ export class Simulation {
         const { faultLevel, random, time, workload } = this.#simulator;
         for (let count = random.between(2, 4); count > 0; count -= 1) this.#startMachine();
         const nemesis = new Nemesis(this.#simulator, this.#checker, this.#locks, () => this.#startMachine());
-        for (let count = faultLevel === 'none' ? 0 : random.between(1, 6); count > 0; count -= 1) {
+        const hasRandomFaults = faultLevel !== 'none' && workload !== 'brokenKey';
+        for (let count = hasRandomFaults ? random.between(1, 6) : 0; count > 0; count -= 1) {
             time.after(random.between(0, FAULT_WINDOW_MS), () => nemesis.injectFault(), null);
         }
         if (faultLevel === 'failover') nemesis.planFailover(FAULT_WINDOW_MS);
         if (workload === 'races') this.#planRaces();
         if (workload === 'longHolds') this.#planLongHolds();
+        if (workload === 'brokenKey') this.#planBrokenKey();
         this.#checker.progress.start();
         const faultsEndAt = faultLevel === 'none' && !PLANNED_WORKLOADS.has(workload) ? 0 : this.#simulator.faultsEndAt;
         const isDone = (): boolean =>
@@ -110,6 +112,18 @@ export class Simulation {
         }
         for (let count = random.between(1, 2); count > 0; count -= 1) {
             start(random.between(1000, FAULT_WINDOW_MS - 500), (caller) => caller.holdOnce(KEYS, 1, 100));
+        }
+    }
+
+    /** Lets one client make many calls, each for a healthy key of its own and for a key whose requests fail. */
+    #planBrokenKey(): void {
+        const { random } = this.#simulator;
+        const [machine, lock] = random.pick([...this.#locks]);
+        this.#simulator.breakKey('broken', FAULT_WINDOW_MS);
+        for (let count = random.between(5, 12); count > 0; count -= 1) {
+            // A call requests its keys in sorted order, so the healthy key can come before or after the broken one.
+            const keys = [`${random.pick(['account', 'order'])}${count}`, 'broken'];
+            this.#startCaller(machine, lock, random.between(0, 500), (caller) => caller.holdOnce(keys, 1, 10));
         }
     }
 

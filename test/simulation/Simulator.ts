@@ -41,9 +41,19 @@ export type FaultLevel = 'none' | 'mild' | 'restarts' | 'network' | 'failover' |
  * - `races`: all machines try a new key at the same moment.
  * - `saturated`: the keys stay busy for as long as the first multi-key calls wait.
  * - `longHolds`: the same, but each key has its own worker or overlapping readers, whose holds last several seconds.
+ * - `brokenKey`: many calls each want a key of their own, and one key whose requests fail for a while.
  */
 export type Workload =
-    'mixed' | 'singleKey' | 'multiKey' | 'jobs' | 'privateKeys' | 'nested' | 'races' | 'saturated' | 'longHolds';
+    | 'mixed'
+    | 'singleKey'
+    | 'multiKey'
+    | 'jobs'
+    | 'privateKeys'
+    | 'nested'
+    | 'races'
+    | 'saturated'
+    | 'longHolds'
+    | 'brokenKey';
 
 /**
  * What becomes of a primary when its replica is promoted. In the end, it is always a replica of the new primary.
@@ -123,7 +133,11 @@ export class Simulator {
             'races',
             'saturated',
         ]);
-        if (this.workload === 'saturated') this.workload = this.random.pick(['saturated', 'longHolds']);
+        if (this.workload === 'saturated') {
+            const variants: Workload[] = ['saturated', 'longHolds'];
+            // The broken key is a network fault, and the only fault of its simulation.
+            this.workload = this.random.pick(this.faultLevel === 'network' ? [...variants, 'brokenKey'] : variants);
+        }
         this.#clockFault = this.random.chance(0.5) ? 'suspend' : 'step';
         this.time.reset();
         this.restartCount = 0;
@@ -244,6 +258,15 @@ export class Simulator {
         server.scriptError = new Error(message);
         server.machine.disturb(this.time.now + durationMs);
         this.time.after(durationMs, () => (server.scriptError = undefined), null);
+    }
+
+    /** Makes all scripts on one key fail for a while, as if its Cluster primary were down. The other keys keep working. */
+    breakKey(key: string, durationMs: number): void {
+        for (const server of this.servers) {
+            server.brokenKey = key;
+            server.machine.disturb(this.time.now + durationMs);
+            this.time.after(durationMs, () => (server.brokenKey = undefined), null);
+        }
     }
 
     /** Steps the wall clock of a machine, or suspends the machine, which stops its monotonic clock. */
