@@ -1,6 +1,6 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Redis } from 'ioredis';
+import { Cluster, Redis } from 'ioredis';
 import { RedisLock } from '../src';
 import type { AcquireOptions } from '../src';
 import { connectionSettings, toConfig } from '../test/support/locks';
@@ -9,14 +9,27 @@ import type { Settings } from '../test/support/locks';
 /** The TTL of every lock in the benchmark. */
 export const TTL_MS = 10_000;
 
+/** Ends the name of a lock whose connections have `enableAutoPipelining`. */
+export const AUTO_PIPELINED = ', auto-pipelined';
+
 const HOST = '127.0.0.1';
 
 /** Gives the workloads one interface to every lock implementation. */
 export interface LockAdapter {
     readonly name: string;
-    /** The number of independent Redis servers to use. More than one means Redlock. */
-    readonly nodes: number;
-    connect(ports: readonly number[]): Promise<LockClient>;
+    connect(target: Target): Promise<LockClient>;
+}
+
+/** The servers that lock clients connect to. */
+export interface Target {
+    readonly topology: 'standalone' | 'cluster' | 'redlock';
+    readonly ports: readonly number[];
+}
+
+/** A lock that uses the application's ioredis connections, so that its speed depends on their options. */
+export interface IoredisAdapter extends LockAdapter {
+    /** The same lock on connections with `enableAutoPipelining`. */
+    readonly autoPipelined: LockAdapter;
 }
 
 export interface LockClient extends LockMethods {
@@ -35,7 +48,10 @@ export type Release = () => Promise<unknown>;
 /** `acquireAll` defaults to acquiring the keys one at a time. */
 type Implementation = Pick<LockMethods, 'acquire'> & Partial<LockMethods>;
 
-type Connections = [Redis, ...Redis[]];
+export type Connection = Redis | Cluster;
+
+/** One connection for each Redlock node. The other topologies have exactly one. */
+type Connections = [Connection, ...Connection[]];
 
 const COMPARE_AND_DELETE = `return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('del', KEYS[1])`;
 const COMPARE_AND_DELETE_SHA = createHash('sha1').update(COMPARE_AND_DELETE).digest('hex');
@@ -45,7 +61,10 @@ export const TOOLKIT_POLL_INTERVAL_MS = 100;
 
 /** The algorithm of the toolkit's own Redis lock. Uncontended, it sends the two commands that any Redis lock needs. */
 export const toolkitAlgorithm = ioredisAdapter('toolkit algorithm', async ([redis]) => {
-    await redis.script('LOAD', COMPARE_AND_DELETE);
+    // A Cluster client knows its nodes only once it has connected.
+    await redis.ping();
+    const servers = redis instanceof Cluster ? redis.nodes('master') : [redis];
+    await Promise.all(servers.map((server) => server.script('LOAD', COMPARE_AND_DELETE)));
     const clientId = randomUUID();
     let sequence = 0;
     return {
@@ -63,6 +82,7 @@ let isLocallyHeld = false;
 
 /** The limit for handoffs through Redis: one PUBLISH to the next waiter. It is not a distributed lock, as its queue is local. */
 export const publishLimit = ioredisAdapter('PUBLISH limit (no lock)', async ([publisher]) => {
+    if (publisher instanceof Cluster) throw new Error('The PUBLISH limit needs a standalone server.');
     const subscriber = publisher.duplicate();
     const channel = `bench:${await publisher.incr('bench')}`;
     subscriber.on('message', () => localQueue.shift()?.wake());
@@ -104,26 +124,28 @@ export function thisLockGivingUp(name: string, toOptions: (signal?: AbortSignal)
     }));
 }
 
-/** The same implementation on a majority of independent servers. */
-export function onNodes(nodes: number, adapter: LockAdapter): LockAdapter {
-    return { ...adapter, nodes };
-}
-
-/** Adapts an implementation that is given one ioredis connection per server. */
+/** Adapts an implementation that is given ioredis connections. */
 export function ioredisAdapter(
     name: string,
     implement: (connections: Connections) => Implementation | Promise<Implementation>,
-): LockAdapter {
+): IoredisAdapter {
+    const connect = async (target: Target, enableAutoPipelining: boolean): Promise<LockClient> => {
+        const connections = openConnections(target, enableAutoPipelining);
+        return toClient(await implement(connections), async () => {
+            for (const redis of connections) redis.disconnect();
+        });
+    };
     return {
         name,
-        nodes: 1,
-        connect: async (ports) => {
-            const connections = ports.map((port) => new Redis(port, HOST)) as Connections;
-            return toClient(await implement(connections), async () => {
-                for (const redis of connections) redis.disconnect();
-            });
-        },
+        connect: (target) => connect(target, false),
+        autoPipelined: { name: name + AUTO_PIPELINED, connect: (target) => connect(target, true) },
     };
+}
+
+function openConnections({ topology, ports }: Target, enableAutoPipelining: boolean): Connections {
+    const addresses = ports.map((port) => ({ host: HOST, port }));
+    if (topology === 'cluster') return [new Cluster(addresses, { enableAutoPipelining })];
+    return addresses.map((address) => new Redis({ ...address, enableAutoPipelining })) as Connections;
 }
 
 function redisLockAdapter(
@@ -133,13 +155,12 @@ function redisLockAdapter(
 ): LockAdapter {
     return {
         name,
-        nodes: 1,
-        connect: async (ports) => {
+        connect: async ({ topology, ports }) => {
             const lock = new RedisLock();
             lock.configure(
                 toConfig({
                     ...connectionSettings(ports.map((port) => ({ host: HOST, port }))),
-                    'options.topology': ports.length > 1 ? 'redlock' : 'standalone',
+                    'options.topology': topology,
                     'options.ttl': TTL_MS,
                     ...settings,
                 }),

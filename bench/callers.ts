@@ -39,15 +39,15 @@ export async function runCaller(acquire: () => Promise<Release>, workMs: number,
  * Counts the commands that this process sends within the window of the callers that start now. The server's own
  * statistics cannot tell them from the commands that scripts run.
  *
- * @param ignored a connection that does not belong to a lock client
+ * @param ignored connections that do not belong to a lock client
  */
-export async function countCommands(windowMs: number, ignored?: Redis): Promise<number> {
+export async function countCommands(windowMs: number, ignored: readonly Redis[] = []): Promise<number> {
     await sleep(LEAD_IN_MS);
     // oxlint-disable-next-line typescript/unbound-method -- it is applied to the right receiver below
     const { sendCommand } = Redis.prototype;
     let count = 0;
     Redis.prototype.sendCommand = function (...args) {
-        if (this !== ignored) count += 1;
+        if (!ignored.includes(this)) count += 1;
         return sendCommand.apply(this, args);
     };
     await sleep(windowMs);

@@ -1,8 +1,9 @@
-import { thisLock } from './adapters';
+import { AUTO_PIPELINED, thisLock } from './adapters';
 import type { ScenarioResult } from './measure';
 import type { ScenarioName } from './scenarios';
 import { estimate, formatNumber } from './statistics';
-import { COLUMN } from './workloads';
+import type { Estimate } from './statistics';
+import { COLUMN, columnFor, isCost } from './workloads';
 
 export const CHART_TITLE = 'Throughput and wait times of this lock and other Redis locks';
 
@@ -13,8 +14,8 @@ const OTHER_COLOR = '#2f8fdd';
 
 const PANEL_WIDTH = 450;
 const PANEL_HEIGHT = 180;
-const LABEL_WIDTH = 165;
-const MAX_BAR_LENGTH = 220;
+const LABEL_WIDTH = 220;
+const MAX_BAR_LENGTH = 175;
 const ROW_HEIGHT = 23;
 
 interface Panel {
@@ -22,6 +23,10 @@ interface Panel {
     readonly unit: string;
     readonly scenario: ScenarioName;
     readonly column: string;
+}
+
+interface Bar extends Estimate {
+    readonly name: string;
 }
 
 const GRANT_RATE = { unit: 'Grants per second; higher is better', column: COLUMN.grantRate };
@@ -34,7 +39,12 @@ const PANELS: readonly Panel[] = [
     { title: 'One contended key: median wait', scenario: 'contended', unit: WAIT_UNIT, column: COLUMN.p50Wait },
     { title: 'One contended key: p99 wait', scenario: 'contended', unit: WAIT_UNIT, column: COLUMN.p99Wait },
     { title: 'Hot key, empty critical section: throughput', scenario: 'hotKey', ...GRANT_RATE },
-    { title: 'Uncontended, 100 callers: throughput', scenario: 'uncontended', ...GRANT_RATE, column: '100 callers' },
+    {
+        title: 'Uncontended, 100 callers: throughput',
+        scenario: 'uncontended',
+        ...GRANT_RATE,
+        column: columnFor(100, COLUMN.grantRate),
+    },
 ];
 
 /** Renders docs/benchmarks.svg. */
@@ -56,7 +66,7 @@ Each panel has its own linear scale from zero.</text>
 }
 
 function drawPanel({ title, unit, column }: Panel, series: ScenarioResult['series']): string[] {
-    const bars = series.map(({ name, samples }) => ({ name, ...estimate(samples[column] ?? []) }));
+    const bars = bestBarOfEachLock(series, column);
     const scale = MAX_BAR_LENGTH / Math.max(...bars.map(({ high }) => high));
     const lengthOf = (value: number): string => (value * scale).toFixed(2);
     return [
@@ -72,4 +82,17 @@ fill="${name === thisLock.name ? THIS_LOCK_COLOR : OTHER_COLOR}" opacity="0.75"/
             '</g>',
         ]),
     ];
+}
+
+/** If a lock was measured with and without auto-pipelining, only its better figure gets a bar. */
+function bestBarOfEachLock(series: ScenarioResult['series'], column: string): Bar[] {
+    const bars = new Map<string, Bar>();
+    for (const { name, samples } of series) {
+        const bar = { name, ...estimate(samples[column] ?? []) };
+        const lockName = name.replace(AUTO_PIPELINED, '');
+        const other = bars.get(lockName);
+        const isBetter = other === undefined || (isCost(column) ? bar.value < other.value : bar.value > other.value);
+        if (isBetter) bars.set(lockName, bar);
+    }
+    return [...bars.values()];
 }

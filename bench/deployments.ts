@@ -1,10 +1,12 @@
 import { once } from 'node:events';
 import { isMainThread, parentPort, Worker, workerData } from 'node:worker_threads';
 import { Redis } from 'ioredis';
+import { RedisCluster } from '../test/support/RedisCluster';
 import { RedisServer } from '../test/support/RedisServer';
 import { TcpProxy } from '../test/support/TcpProxy';
 import { waitFor } from '../test/support/waitFor';
-import { median } from './statistics';
+import type { Target } from './adapters';
+import { median, sum } from './statistics';
 
 const ONE_WAY_DELAY_MS = 1;
 export const REDLOCK_NODES = 3;
@@ -12,28 +14,29 @@ const ROUND_TRIP_SAMPLES = 41;
 
 /** The servers that a scenario runs against. They stop when the process exits. */
 export interface Deployment {
-    /** The ports that lock clients connect to. */
-    readonly ports: readonly number[];
-    /** A direct connection to the first server, for reading its statistics. */
-    readonly admin: Redis;
+    readonly target: Target;
+    /** A direct connection to each server that lock clients use, for reading its statistics. */
+    readonly admins: readonly Redis[];
 }
 
-export type DeploymentName = 'loopback' | 'network' | 'replicated' | 'redlock';
+export type DeploymentName = 'loopback' | 'network' | 'cluster' | 'replicated' | 'redlock';
 
 export async function startDeployments(): Promise<Record<DeploymentName, Deployment>> {
     const server = await RedisServer.startForSuite();
     const nodes = await Promise.all(Array.from({ length: REDLOCK_NODES - 1 }, () => RedisServer.startForSuite()));
+    const proxyPort = await startDelayingProxy(server.port);
     return {
-        loopback: { ports: [server.port], admin: server.client },
-        network: { ports: [await startDelayingProxy(server.port)], admin: server.client },
-        replicated: await startPrimaryWithReplica(),
-        redlock: { ports: [server, ...nodes].map(({ port }) => port), admin: server.client },
+        loopback: deploymentOf('standalone', [server]),
+        network: { target: { topology: 'standalone', ports: [proxyPort] }, admins: [server.client] },
+        cluster: deploymentOf('cluster', (await RedisCluster.startForSuite()).servers),
+        replicated: deploymentOf('standalone', [await startPrimaryWithReplica()]),
+        redlock: deploymentOf('redlock', [server, ...nodes]),
     };
 }
 
 /** The median duration of a PING as lock clients see it, in ms. */
-export async function measureRoundTrip({ ports: [port = 0] }: Deployment): Promise<number> {
-    const redis = new Redis(port, '127.0.0.1');
+export async function measureRoundTrip({ target }: Deployment): Promise<number> {
+    const redis = new Redis(target.ports[0] ?? 0, '127.0.0.1');
     const durations: number[] = [];
     while (durations.length < ROUND_TRIP_SAMPLES) {
         const sentAt = performance.now();
@@ -44,16 +47,35 @@ export async function measureRoundTrip({ ports: [port = 0] }: Deployment): Promi
     return median(durations);
 }
 
-export async function readInfoField({ admin }: Deployment, field: string): Promise<string> {
-    return new RegExp(`^${field}:(.*)$`, 'm').exec(await admin.info())?.[1] ?? '';
+/** Reads a field of INFO from the first server. */
+export async function readInfoField({ admins: [admin] }: Deployment, field: string): Promise<string> {
+    return infoField((await admin?.info()) ?? '', field);
 }
 
-async function startPrimaryWithReplica(): Promise<Deployment> {
+/** The CPU time that all servers together have used since they started, in µs. */
+export async function readServerCpu({ admins }: Deployment): Promise<number> {
+    const infos = await Promise.all(admins.map((admin) => admin.info('cpu')));
+    const seconds = infos.flatMap((info) => [infoField(info, 'used_cpu_user'), infoField(info, 'used_cpu_sys')]);
+    return 1e6 * sum(seconds.map(Number));
+}
+
+function infoField(info: string, field: string): string {
+    return new RegExp(`^${field}:(.*)$`, 'm').exec(info)?.[1] ?? '';
+}
+
+function deploymentOf(topology: Target['topology'], servers: readonly RedisServer[]): Deployment {
+    return {
+        target: { topology, ports: servers.map(({ port }) => port) },
+        admins: servers.map(({ client }) => client),
+    };
+}
+
+async function startPrimaryWithReplica(): Promise<RedisServer> {
     const primary = await RedisServer.startForSuite(['--repl-diskless-sync-delay', '0']);
     await RedisServer.startForSuite(['--replicaof', primary.host, String(primary.port)]);
     await waitFor(async () => (await primary.client.info('replication')).includes('state=online'));
     await primary.waitForReplica();
-    return { ports: [primary.port], admin: primary.client };
+    return primary;
 }
 
 /** The proxy has its own thread, so that it does not compete with the lock clients for the event loop. */

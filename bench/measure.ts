@@ -46,7 +46,7 @@ export async function measure(scenario: Scenario, deployment: Deployment, rounds
     return participants.map(({ name, samples }) => ({ name, samples }));
 }
 
-function connectClients(adapter: LockAdapter, { ports }: Deployment): Promise<Clients> {
-    const connect = (): Promise<LockClient> => adapter.connect(ports.slice(0, adapter.nodes));
+function connectClients(adapter: LockAdapter, { target }: Deployment): Promise<Clients> {
+    const connect = (): Promise<LockClient> => adapter.connect(target);
     return Promise.all([connect(), connect(), connect(), connect()]);
 }

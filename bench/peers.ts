@@ -5,9 +5,8 @@
 import { execFileSync } from 'node:child_process';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import type { Redis } from 'ioredis';
 import { ioredisAdapter, TTL_MS } from './adapters';
-import type { Release } from './adapters';
+import type { Connection, Release } from './adapters';
 
 /** How often the peers poll a contended key. This is the shortest of their defaults. */
 export const PEER_POLL_INTERVAL_MS = 10;
@@ -23,7 +22,11 @@ export function installPeers(): Record<string, string> {
 }
 
 interface RedisSemaphoreModule {
-    readonly Mutex: new (redis: Redis, key: string, options: object) => { acquire(): Promise<void>; release: Release };
+    readonly Mutex: new (
+        redis: Connection,
+        key: string,
+        options: object,
+    ) => { acquire(): Promise<void>; release: Release };
 }
 
 export const redisSemaphore = ioredisAdapter('redis-semaphore', ([redis]) => {
@@ -40,7 +43,7 @@ export const redisSemaphore = ioredisAdapter('redis-semaphore', ([redis]) => {
 
 interface RedlockModule {
     readonly default: new (
-        connections: readonly Redis[],
+        connections: readonly Connection[],
         settings: object,
     ) => {
         acquire(keys: readonly string[], ttl: number): Promise<{ release: Release }>;

@@ -3,7 +3,7 @@ import { fork } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { thisLock } from './adapters';
-import type { LockClient } from './adapters';
+import type { LockClient, Target } from './adapters';
 import { countCommands, runCaller } from './callers';
 import type { CallerLog } from './callers';
 import { redisSemaphore, redlock } from './peers';
@@ -15,7 +15,7 @@ export const PROCESS_ADAPTERS = [thisLock, redisSemaphore, redlock];
 
 interface Job {
     readonly adapterName: string;
-    readonly ports: readonly number[];
+    readonly target: Target;
     readonly callers: number;
     readonly workMs: number;
     readonly durationMs: number;
@@ -52,10 +52,10 @@ function startChild(): ChildProcess {
 
 function serveJobs(): void {
     const clients = new Map<string, LockClient>();
-    const run = async ({ adapterName, ports, callers, workMs, durationMs }: Job): Promise<JobResult> => {
+    const run = async ({ adapterName, target, callers, workMs, durationMs }: Job): Promise<JobResult> => {
         const adapter = PROCESS_ADAPTERS.find(({ name }) => name === adapterName);
         if (adapter === undefined) throw new Error(`Adapter "${adapterName}" cannot run in a child process.`);
-        const client = clients.get(adapterName) ?? (await adapter.connect(ports));
+        const client = clients.get(adapterName) ?? (await adapter.connect(target));
         clients.set(adapterName, client);
         const caller = (): Promise<CallerLog> => runCaller(() => client.acquire('processes'), workMs, durationMs);
         const [logs, commands] = await Promise.all([

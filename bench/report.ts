@@ -6,7 +6,7 @@ import type { ScenarioResult, Series } from './measure';
 import { PEER_POLL_INTERVAL_MS } from './peers';
 import type { Ratio } from './scenarios';
 import { estimate, estimateRatio, formatNumber, median } from './statistics';
-import { COST_COLUMNS } from './workloads';
+import { isCost } from './workloads';
 
 interface Environment {
     /** The version of each piece of measured software, by name. */
@@ -15,8 +15,9 @@ interface Environment {
     readonly areCpusKeptAwake: boolean;
 }
 
-const CPUS_KEPT_AWAKE = `- A process with idle priority keeps each CPU awake. On a virtual machine, waking a CPU can take \
-longer than a request, and varies with the load on the host. \`npm run bench -- --allow-idle\` turns this off.
+const CPUS_KEPT_AWAKE = `- A background process with the lowest priority keeps each CPU from sleeping. On a virtual \
+machine, waking a CPU can take longer than a request to Redis, and that delay varies with the load on the host. \
+\`npm run bench -- --allow-idle\` lets the CPUs sleep.
 `;
 
 /** Renders docs/benchmarks.md. */
@@ -28,36 +29,64 @@ export function renderReport(sections: readonly string[], { versions, rounds, ar
 
 ![${CHART_TITLE}](benchmarks.svg)
 
-\`npm run bench\` generates this page. Absolute figures depend on the machine, so run it on yours before you plan \
-capacity. \`npm run bench -- --only contended,overload\` prints selected tables instead.
+This page compares this lock with other Redis locks for Node.js. \`npm run bench\` generates the page, in about ten \
+minutes. The absolute figures depend on the machine, so run the benchmark on yours before you \
+[plan capacity](operations.md#capacity). To print only some of the tables, name them: \
+\`npm run bench -- --only contended,overload\`.
 
-Each figure is the median of ${rounds} rounds, followed in parentheses by the lowest and the highest round. A ratio \
-divides two figures of its column as they are printed, and is followed by the lowest and the highest ratio within a \
-round. If that range includes 1, the run does not show a difference.
+## How to read the tables
 
-The row "toolkit algorithm" stands for the Redis lock that comes with pip-services. It is not that package, but the \
-benchmark's own implementation of its algorithm: \`SET NX PX\` polled every ${TOOLKIT_POLL_INTERVAL_MS} ms, and a \
-compare-and-delete script to release.
+A _caller_ is a loop that acquires a lock and releases it. A _grant_ is one successful acquisition.
+
+Each measurement runs for ${rounds} rounds. A cell shows the median round, followed in parentheses by the lowest and the \
+highest round.
+
+A row in bold divides one lock's figure by another's. "Best other lock" is chosen separately for each column, and the \
+cell names it. The parentheses show the lowest and the highest ratio that a single round had. If that range includes 1, \
+as in "1.02× (0.97–1.05)", the run does not show that the two locks differ.
+
+## The other locks and their settings
+
+- **redis-semaphore** uses its \`Mutex\` with the default \`retryInterval\` of ${PEER_POLL_INTERVAL_MS} ms. It keeps its \
+automatic renewal, as this lock does.
+- **redlock** uses a \`retryDelay\` of ${PEER_POLL_INTERVAL_MS} ms instead of its default of 200 ms, which would leave a \
+released lock idle for much longer. It also has a \`retryJitter\` of ${PEER_POLL_INTERVAL_MS / 2} ms, because its \
+documentation recommends jitter under contention. It is called through \`acquire\`, which does not renew the lock.
+- **toolkit algorithm** stands for the Redis lock that comes with pip-services. The benchmark does not run that package, \
+but its own implementation of the same algorithm. It tries \`SET NX PX\` every ${TOOLKIT_POLL_INTERVAL_MS} ms, and \
+releases with a script that deletes the key if it still has the caller's value.
+
+These locks run on ioredis connections. A row marked **auto-pipelined** has the ioredis option \
+\`enableAutoPipelining\`, which sends concurrent commands together. That helps a client that sends many commands at \
+once, but delays a single command. So the tables with a high rate of requests show each lock with and without the \
+option, and the ratios and the chart use the better figure.
+
+In the tables without such rows, the callers spend most of their time waiting for a holder or for the network. \
+[One contended key](#one-contended-key) shows how much the option changes in that situation.
+
+This lock runs with its default options, unless a row says otherwise. Every lock has a TTL of ${TTL_MS / 1000} s, and \
+waits for a busy key without a time limit.
 
 ${sections.join('\n')}
 ## Method
 
-- The machine has ${availableParallelism()} cores and runs both the callers and Redis, without persistence. Versions: \
-${software.join(', ')}.
-${areCpusKeptAwake ? CPUS_KEPT_AWAKE : ''}- Unless a section says otherwise, all callers run in one process. Under \
-contention they are spread over four clients, each with its own connections.
-- After a warm-up, the rows of a table take turns in every round, in alternating order.
-- If rounds are independent, the range of ${rounds} is a ${confidencePercent}% confidence interval for their median. It \
-does not cover differences between machines, or between runs on a shared host.
-- Under contention, counting starts once all callers are running. A wait that is in progress at the end of a round is \
-measured until it is granted, but no new requests arrive. A wait as long as the round therefore means that the caller \
-starved, and would grow with a longer round.
-- Every lock has a TTL of ${TTL_MS / 1000} s. redis-semaphore and redlock poll a contended key every \
-${PEER_POLL_INTERVAL_MS} ms, which is the shorter of their defaults. A longer interval sends fewer commands, but leaves a \
-released lock idle for longer.
-- The simulated network is a local TCP proxy that delays traffic in both directions.
-- Commands per grant are those that the clients send, so a script counts as one. Redis CPU time includes the work that \
-scripts do.
+- One machine with ${availableParallelism()} cores runs both the callers and Redis. Redis has no persistence. The \
+versions are ${software.join(', ')}.
+${areCpusKeptAwake ? CPUS_KEPT_AWAKE : ''}- All callers run in one process, unless a section says otherwise. Callers that \
+compete for a key are spread over four clients, and each client has its own connections.
+- "On loopback" means that the clients connect directly to a local server. The simulated network is a local TCP proxy \
+that delays the traffic in both directions.
+- After a warm-up, every round measures each row of a table in turn, and the next round reverses the order. A disturbance \
+on the machine therefore affects all rows alike.
+- If the rounds are independent, the true median lies between the lowest and the highest round with a confidence of \
+${confidencePercent}%. Another machine, or another run on a shared host, can differ by more.
+- Under contention, a round begins once all callers are running. When it ends, the callers make no new requests, but \
+those that are still waiting are served, and their waits count. So a wait as long as the round means that a caller got \
+the lock only because the others had stopped. In a longer round, that caller would have waited longer.
+- "Commands per grant" counts the commands that the clients send, including the release and all unsuccessful attempts. \
+A script counts as one command.
+- "Redis CPU per grant" is the CPU time of the Redis process, divided by the number of grants. It includes the scripts \
+and the network I/O, so it is lower when many commands arrive together. With several servers, it is the sum of all of them.
 `;
 }
 
@@ -80,7 +109,7 @@ ${scenario.legend}
 
 ${rows.map((cells) => `| ${cells.join(' | ')} |`).join('\n')}
 
-Rounds of ${scenario.roundMs / 1000} s. Round trip to Redis: ${formatNumber(roundTripMs, 2)} ms.
+Each round lasted ${scenario.roundMs / 1000} s. A round trip to Redis took ${formatNumber(roundTripMs, 2)} ms.
 `;
 }
 
@@ -93,7 +122,7 @@ function renderRatio({ of, to }: Ratio, series: readonly Series[], column: strin
     const samplesOf = ({ name }: LockAdapter): number[] =>
         series.find((row) => row.name === name)?.samples[column] ?? [];
     const ascending = to.toSorted((a, b) => median(samplesOf(a)) - median(samplesOf(b)));
-    const best = ascending.at(COST_COLUMNS.has(column) ? 0 : -1);
+    const best = ascending.at(isCost(column) ? 0 : -1);
     if (best === undefined) return '';
     const { value, low, high } = estimateRatio(samplesOf(of), samplesOf(best));
     const divisor = to.length === 1 ? '' : `<br>${best.name}`;

@@ -1,5 +1,5 @@
-import { onNodes, publishLimit, thisLock, thisLockGivingUp, thisLockWith, toolkitAlgorithm, TTL_MS } from './adapters';
-import type { LockAdapter } from './adapters';
+import { publishLimit, thisLock, thisLockGivingUp, thisLockWith, toolkitAlgorithm, TTL_MS } from './adapters';
+import type { IoredisAdapter, LockAdapter } from './adapters';
 import { REDLOCK_NODES } from './deployments';
 import type { DeploymentName } from './deployments';
 import { redisSemaphore, redlock } from './peers';
@@ -45,24 +45,29 @@ const withGracePeriod = thisLockWith('`options.grace_period`', { 'options.grace_
 const withReplica = thisLockWith('`options.replicas: 1`', { 'options.replicas': 1 });
 
 const SHORTER_TIMEOUT_MS = OVERLOAD.deadlineMs - 50;
-/** As the recipe recommends. */
+/** Half as many waiters as can be served within the deadline, as the recipe "Shed load on a busy key" recommends. */
 const MAX_WAITERS = OVERLOAD.deadlineMs / OVERLOAD.workMs / 2;
 
-const CONTENTION_LEGEND = 'More grants per second are better; in the other columns, lower is better.';
-const THROUGHPUT_LEGEND = 'Acquire-and-release cycles per second; higher is better.';
+const CONTENTION_LEGEND = 'More grants per second are better. In the other columns, lower is better.';
+const UNCONTENDED_LEGEND = 'More grants per second and less Redis CPU time are better.';
 
 export const SCENARIOS = {
     contended: {
         title: 'One contended key',
-        description: `50 callers compete for one key across a simulated network. Each holds the lock for 5 ms, releases \
-it and requests it again. This lock serves its waiters in FIFO order. The other locks poll, and the first request to \
-arrive after a release wins. The PUBLISH limit is a reference, not a lock: it keeps its queue in local memory and wakes \
-the next waiter with one \`PUBLISH\`, the least that a handoff through Redis can cost.`,
+        description: `50 callers compete for one key across a simulated network. Each caller holds the lock for 5 ms, \
+releases it, and requests it again.
+
+This lock serves its waiters in the order of their arrival, so they all wait about equally long. The other locks poll, \
+and the first request that arrives after a release wins. Some of their callers therefore get the lock at once, while \
+others wait for a long time.
+
+The row "PUBLISH limit" is not a distributed lock. It keeps its queue in local memory, and wakes the next waiter with \
+one \`PUBLISH\`. It shows how fast a lock could be that passes from one holder to the next through Redis.`,
         legend: CONTENTION_LEGEND,
         deployment: 'network',
-        adapters: [thisLock, ...OTHER_LOCKS, publishLimit],
+        adapters: [thisLock, ...withBothSettings(LIBRARIES), toolkitAlgorithm, publishLimit],
         ratios: [
-            { of: thisLock, to: OTHER_LOCKS },
+            { of: thisLock, to: [...withBothSettings(LIBRARIES), toolkitAlgorithm] },
             { of: thisLock, to: [publishLimit] },
         ],
         workloads: [contended(50, 5, (client) => client.acquire('contended'))],
@@ -70,7 +75,8 @@ the next waiter with one \`PUBLISH\`, the least that a handoff through Redis can
     },
     processes: {
         title: 'One contended key, from separate processes',
-        description: `The same 50 callers, divided among ${PROCESSES} processes with one client each.`,
+        description: `The same 50 callers run in ${PROCESSES} processes with one client each, as the instances of a service \
+would. This shows whether the previous table depends on the callers sharing one event loop.`,
         legend: CONTENTION_LEGEND,
         deployment: 'network',
         adapters: PROCESS_ADAPTERS,
@@ -78,26 +84,42 @@ the next waiter with one \`PUBLISH\`, the least that a handoff through Redis can
         workloads: [contendedInProcesses(50, 5)],
         roundMs: 2500,
     },
-    hotKey: {
-        title: 'Hot key with an empty critical section',
-        description: `50 callers on loopback release one key as soon as they get it, and request it again. In a fair \
-lock every grant is then a handoff, whereas a polling lock lets the previous holder take the key straight back. A caller \
-is served if it gets the lock at least once in the round.`,
-        legend: 'Higher is better.',
-        deployment: 'loopback',
+    fewCallers: {
+        title: 'One key with four callers',
+        description: `Only four callers compete for the key across the simulated network, and each holds it for 5 ms. \
+With so few waiters, polling costs Redis little. This lock still maintains its queue and notifies a waiter for every \
+grant.`,
+        legend: CONTENTION_LEGEND,
+        deployment: 'network',
         adapters: [thisLock, ...OTHER_LOCKS],
         ratios: [{ of: thisLock, to: OTHER_LOCKS }],
+        workloads: [contended(4, 5, (client) => client.acquire('few'))],
+        roundMs: 1000,
+    },
+    hotKey: {
+        title: 'Hot key with an empty critical section',
+        description: `50 callers on loopback compete for one key. Each caller releases the lock as soon as it has it, and \
+requests it again. This lock passes the key to the next waiter every time. A polling lock lets the previous holder take \
+the key straight back, which is quicker but leaves the other callers waiting. A caller counts as served if it gets the \
+lock at least once in a round.`,
+        legend: 'Higher is better in both columns.',
+        deployment: 'loopback',
+        adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
+        ratios: [{ of: thisLock, to: withBothSettings(OTHER_LOCKS) }],
         workloads: [hotKey(50)],
         roundMs: 1000,
     },
     overload: {
         title: 'Overload',
-        description: `One key of this lock gets ${OVERLOAD.factor} times the requests that it can serve. Each round first \
-measures its capacity with ${OVERLOAD.capacityCallers} callers that never give up. Requests then arrive evenly, \
-whether or not earlier ones have been served. Each needs the lock for ${OVERLOAD.workMs} ms, and has a signal that aborts \
-${OVERLOAD.deadlineMs} ms after its arrival. The work stops when that signal aborts, as in \
-[Cancel a wait](recipes.md#cancel-a-wait). The rows differ in the options that end the wait.`,
-        legend: 'More completed critical sections are better. One that starts but misses its deadline is wasted work.',
+        description: `One key receives ${OVERLOAD.factor} times as many requests as it can serve. All rows use this lock, \
+and differ in the options that make a request give up.
+
+Each round first measures the capacity of the key, with ${OVERLOAD.capacityCallers} callers that never give up. Requests \
+then arrive at even intervals, whether or not the earlier ones have been served. Each request needs the lock for \
+${OVERLOAD.workMs} ms, and has a deadline ${OVERLOAD.deadlineMs} ms after its arrival. At the deadline its signal aborts and \
+its work stops, as in [Cancel a wait](recipes.md#cancel-a-wait). A request that gets the lock just before its deadline \
+therefore starts its work, but cannot complete it.`,
+        legend: 'More completed requests per second are better. A request that starts but does not complete is wasted work.',
         deployment: 'network',
         adapters: [
             thisLockGivingUp('`signal`', (signal) => ({ signal })),
@@ -117,9 +139,9 @@ ${OVERLOAD.deadlineMs} ms after its arrival. The work stops when that signal abo
     },
     transfers: {
         title: 'Two random keys of 20',
-        description: `50 callers each lock two random keys out of 20 for 5 ms, like transfers between accounts. This \
-lock queues for each key. redlock takes both keys or neither, and polls. redis-semaphore has no multi-key lock, so the \
-benchmark takes its mutexes one at a time in sorted order.`,
+        description: `50 callers each lock two random keys out of 20 for 5 ms, as a transfer between two accounts would. \
+This lock waits in the queue of each key. redlock takes both keys or neither, and polls until both are free. \
+redis-semaphore cannot lock several keys in one call, so the benchmark locks them one after the other, in sorted order.`,
         legend: CONTENTION_LEGEND,
         deployment: 'network',
         adapters: [thisLock, ...LIBRARIES],
@@ -129,8 +151,9 @@ benchmark takes its mutexes one at a time in sorted order.`,
     },
     starvation: {
         title: 'A 10-key caller among single-key callers',
-        description: `40 callers each lock a random key out of 10 for 5 ms, while one more caller locks all 10 for 5 ms. \
-If it has no grants, it starved until the others stopped at the end of the round.`,
+        description: `40 callers each lock one random key out of 10 for 5 ms. One more caller needs all 10 keys at once, \
+also for 5 ms, although they are hardly ever free at the same time. If the table shows no grants for that caller, it got \
+its keys only when the others stopped at the end of the round.`,
         legend: 'More grants per second and a shorter wait are better.',
         deployment: 'network',
         adapters: [thisLock, ...LIBRARIES],
@@ -140,35 +163,53 @@ If it has no grants, it starved until the others stopped at the end of the round
     },
     freeKeys: {
         title: 'Several free keys',
-        description: `One caller locks a set of free keys and releases them. This lock runs one script per key, so that \
-the keys may be in different Cluster slots. redlock locks all keys in one script, which in a Cluster requires them to \
-share a slot.`,
-        legend: 'Round trips per acquire-and-release cycle: its duration divided by that of a `PING`. Lower is better.',
+        description: `One caller locks several keys that nobody else wants, and releases them. This lock runs one script \
+for each key, which allows the keys to be in different Cluster slots. redlock locks all keys in one script, so in a \
+Cluster they must share a slot.`,
+        legend: `Each figure is the time to acquire and release the keys, divided by the time of a \`PING\`. Lower is better. \
+The acquisition and the release each need a round trip, so the ideal is 2.`,
         deployment: 'network',
         adapters: [thisLock, redlock],
         ratios: [{ of: thisLock, to: [redlock] }],
         workloads: [2, 100].map(uncontendedMultiKey),
-        roundMs: 1000,
+        roundMs: 500,
     },
     uncontended: {
         title: 'Uncontended locks',
-        description: `Concurrent callers on loopback share one client. Each acquires a key that no other caller wants, \
-and releases it immediately. The toolkit algorithm then sends only the two commands that any Redis lock needs. This lock \
-also checks the wait queue and issues a fencing token, and it batches socket writes under load.`,
-        legend: THROUGHPUT_LEGEND,
+        description: `One or 100 callers share one client on loopback. Each caller acquires a key that nobody else wants, \
+and releases it immediately.
+
+The toolkit algorithm then does the least that any Redis lock must do: one \`SET\`, and one short script to release. \
+This lock sends two requests as well, but both are scripts, which also check the wait queue and issue a fencing token. \
+When it has many requests to send, it combines them into fewer socket writes, much as auto-pipelining does.`,
+        legend: UNCONTENDED_LEGEND,
         deployment: 'loopback',
-        adapters: [thisLock, ...OTHER_LOCKS],
-        ratios: [{ of: thisLock, to: OTHER_LOCKS }],
+        adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
+        ratios: [{ of: thisLock, to: withBothSettings(OTHER_LOCKS) }],
         workloads: [1, 100].map(uncontended),
-        roundMs: 1000,
+        roundMs: 700,
+    },
+    cluster: {
+        title: 'Uncontended locks in a Cluster',
+        description: `The same callers use a Cluster with three primaries, all on the same machine, and their keys are \
+spread over all three. In a Cluster, this lock does not combine its requests into fewer socket writes.`,
+        legend: UNCONTENDED_LEGEND,
+        deployment: 'cluster',
+        adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
+        ratios: [{ of: thisLock, to: withBothSettings(OTHER_LOCKS) }],
+        workloads: [1, 100].map(uncontended),
+        roundMs: 600,
     },
     failover: {
         title: 'Failover options',
-        description: `Uncontended locks on a primary with one replica on the same machine. With \
-\`options.grace_period\`, each acquisition also reads the server's uptime. \`options.replicas\` implies a grace period, \
-and each acquisition also waits for the replica, so in production add the round trip between primary and replica. See \
-[Guarantees](guarantees.md) for what the options protect against.`,
-        legend: THROUGHPUT_LEGEND,
+        description: `This table shows what it costs to make this lock \
+[survive a restart or a failover](guarantees.md#restart-and-failover). The callers take uncontended locks on a primary \
+that has one replica.
+
+With \`options.grace_period\`, each acquisition also reads the uptime of the server. With \`options.replicas\`, it reads \
+the uptime and also waits for the replica to confirm the lock. Here the replica runs on the same machine. In production, \
+each acquisition takes longer by the round trip between your primary and its replica.`,
+        legend: `${UNCONTENDED_LEGEND} The CPU time is that of the primary alone.`,
         deployment: 'replicated',
         adapters: [defaultOptions, withGracePeriod, withReplica],
         ratios: [
@@ -176,20 +217,28 @@ and each acquisition also waits for the replica, so in production add the round 
             { of: withReplica, to: [defaultOptions] },
         ],
         workloads: [1, 100].map(uncontended),
-        roundMs: 1000,
+        roundMs: 600,
     },
     redlock: {
         title: 'Redlock',
-        description: `Uncontended locks on a majority of ${REDLOCK_NODES} independent servers, all on the same machine. \
-Every request goes to every node. This lock also checks each node's uptime, and delays a release until the clocks of the \
-granting nodes have passed the fencing token.`,
-        legend: THROUGHPUT_LEGEND,
+        description: `The callers take uncontended locks on ${REDLOCK_NODES} independent servers, all on the same machine. \
+Every request goes to every server, and a majority must grant the lock.
+
+This lock does two things that redlock does not. It checks the uptime of each server, so that a server which has just \
+restarted cannot grant a lock twice. And it delays a release until the clocks of the granting servers have passed the \
+fencing token, so that the next holder gets a higher token.`,
+        legend: UNCONTENDED_LEGEND,
         deployment: 'redlock',
-        adapters: [thisLock, redlock].map((adapter) => onNodes(REDLOCK_NODES, adapter)),
-        ratios: [{ of: thisLock, to: [redlock] }],
+        adapters: [thisLock, ...withBothSettings([redlock])],
+        ratios: [{ of: thisLock, to: withBothSettings([redlock]) }],
         workloads: [1, 100].map(uncontended),
-        roundMs: 1000,
+        roundMs: 600,
     },
 } satisfies Record<string, Scenario>;
 
 export type ScenarioName = keyof typeof SCENARIOS;
+
+/** Lists each lock twice: on ordinary connections, and with auto-pipelining. */
+function withBothSettings(adapters: readonly IoredisAdapter[]): LockAdapter[] {
+    return adapters.flatMap((adapter) => [adapter, adapter.autoPipelined]);
+}

@@ -3,7 +3,7 @@ import { isLockError } from '../src';
 import type { LockClient, Release } from './adapters';
 import { countCommands, LEAD_IN_MS, runCaller } from './callers';
 import type { CallerLog } from './callers';
-import { measureRoundTrip, readInfoField } from './deployments';
+import { measureRoundTrip, readServerCpu } from './deployments';
 import type { Deployment } from './deployments';
 import { runInProcesses } from './processes';
 import { median, quantile, sum } from './statistics';
@@ -38,8 +38,12 @@ export const COLUMN = {
     completed: 'Completed/s',
 } as const;
 
-/** The columns in which the best of several locks is the one with the lowest figure. */
-export const COST_COLUMNS = new Set<string>([COLUMN.p50Wait, COLUMN.p99Wait, COLUMN.commands, COLUMN.serverCpu]);
+const COST_COLUMNS = [COLUMN.p50Wait, COLUMN.p99Wait, COLUMN.commands, COLUMN.serverCpu];
+
+/** Whether the best of several locks is the one with the lowest figure in a column. */
+export function isCost(column: string): boolean {
+    return COST_COLUMNS.some((heading) => column.endsWith(heading));
+}
 
 export const OVERLOAD = { factor: 4, workMs: 10, deadlineMs: 500, capacityCallers: 8, capacityMs: 1000 } as const;
 
@@ -47,18 +51,30 @@ const now = (): number => performance.now();
 
 let keySequence = 0;
 
-/** Acquire-and-release cycles per second, each on a new key. */
+/** Callers acquire a new key and release it immediately. */
 export function uncontended(callers: number): Workload {
-    return async ({ clients: [client] }, durationMs) => ({
-        [countOf(callers, 'caller')]: await cycleRate(callers, durationMs, () => client.acquire(newKey())),
-    });
+    return async ({ clients: [client] }, durationMs, deployment) => {
+        const cpuBefore = await readServerCpu(deployment);
+        const { cycles, elapsedMs } = await runCycles(callers, durationMs, () => client.acquire(newKey()));
+        const cpuMicros = (await readServerCpu(deployment)) - cpuBefore;
+        return {
+            [columnFor(callers, COLUMN.grantRate)]: (1000 * cycles) / elapsedMs,
+            [columnFor(callers, COLUMN.serverCpu)]: cpuMicros / cycles,
+        };
+    };
+}
+
+/** The heading of a column in a table that has several numbers of callers. */
+export function columnFor(callers: number, heading: string): string {
+    return `${countOf(callers, 'caller')}: ${heading}`;
 }
 
 /** The duration of one acquire-and-release cycle on several new keys, in round trips. */
 export function uncontendedMultiKey(keyCount: number): Workload {
     return async ({ clients: [client] }, durationMs, deployment) => {
-        const rate = await cycleRate(1, durationMs, () => client.acquireAll(Array.from({ length: keyCount }, newKey)));
-        return { [countOf(keyCount, 'key')]: 1000 / rate / (await measureRoundTrip(deployment)) };
+        const acquire = (): Promise<Release> => client.acquireAll(Array.from({ length: keyCount }, newKey));
+        const { cycles, elapsedMs } = await runCycles(1, durationMs, acquire);
+        return { [countOf(keyCount, 'key')]: elapsedMs / cycles / (await measureRoundTrip(deployment)) };
     };
 }
 
@@ -67,7 +83,7 @@ export function contended(callers: number, workMs: number, acquire: Acquire): Wo
     return async ({ clients }, durationMs, deployment) => {
         const [logs, commands, cpuMicros] = await Promise.all([
             runCallers(clients, callers, workMs, durationMs, acquire),
-            countCommands(durationMs, deployment.admin),
+            countCommands(durationMs, deployment.admins),
             measureServerCpu(deployment, durationMs),
         ]);
         return contentionFigures(logs, commands, cpuMicros, durationMs);
@@ -78,7 +94,7 @@ export function contended(callers: number, workMs: number, acquire: Acquire): Wo
 export function contendedInProcesses(callers: number, workMs: number): Workload {
     return async ({ name }, durationMs, deployment) => {
         const [results, cpuMicros] = await Promise.all([
-            runInProcesses({ adapterName: name, ports: deployment.ports, callers, workMs, durationMs }),
+            runInProcesses({ adapterName: name, target: deployment.target, callers, workMs, durationMs }),
             measureServerCpu(deployment, durationMs),
         ]);
         const logs = results.flatMap((result) => result.logs);
@@ -159,7 +175,11 @@ export function randomKeyPair(keyCount: number): string[] {
     return [`account:${first}`, `account:${second}`];
 }
 
-async function cycleRate(callers: number, durationMs: number, acquire: () => Promise<Release>): Promise<number> {
+async function runCycles(
+    callers: number,
+    durationMs: number,
+    acquire: () => Promise<Release>,
+): Promise<{ cycles: number; elapsedMs: number }> {
     let cycles = 0;
     const startedAt = now();
     const caller = async (): Promise<void> => {
@@ -170,7 +190,7 @@ async function cycleRate(callers: number, durationMs: number, acquire: () => Pro
         } while (now() < startedAt + durationMs);
     };
     await Promise.all(Array.from({ length: callers }, caller));
-    return (1000 * cycles) / (now() - startedAt);
+    return { cycles, elapsedMs: now() - startedAt };
 }
 
 function runCallers(
@@ -212,12 +232,11 @@ function grantRate(logs: readonly CallerLog[], durationMs: number): number {
     return (1000 * sum(logs.map(({ grants }) => grants))) / durationMs;
 }
 
-/** The CPU time of the server within the window of the callers that start now, in µs. */
+/** The CPU time of the servers within the window of the callers that start now, in µs. */
 async function measureServerCpu(deployment: Deployment, windowMs: number): Promise<number> {
     const readAfter = async (delayMs: number): Promise<number> => {
         await sleep(delayMs);
-        const fields = ['used_cpu_user', 'used_cpu_sys'].map((name) => readInfoField(deployment, name));
-        return 1e6 * sum((await Promise.all(fields)).map(Number));
+        return readServerCpu(deployment);
     };
     const [before, after] = await Promise.all([readAfter(LEAD_IN_MS), readAfter(LEAD_IN_MS + windowMs)]);
     return after - before;
