@@ -12,7 +12,8 @@ export type LockContext = IContext | string | null | undefined;
 
 /** Whether the context is an object, as opposed to a trace id or nothing. */
 export function isContextObject(context: LockContext): context is IContext {
-    return typeof context === 'object' && typeof context?.get === 'function';
+    // A Redis client, which other lock libraries take first, has a `get` method too. Calling it would send commands.
+    return typeof context === 'object' && typeof context?.get === 'function' && !('duplicate' in context);
 }
 
 /** @throws BadRequestException `BAD_ARGUMENT` */
@@ -31,8 +32,17 @@ export function omittedContextHint(context: LockContext): string {
 }
 
 export function traceIdOf(context: LockContext): string | undefined {
-    const traceId: unknown = isContextObject(context) ? ContextResolver.getTraceId(context) : context;
+    const traceId: unknown = isContextObject(context) ? readTraceId(context) : context;
     return typeof traceId === 'string' && traceId !== '' ? traceId : undefined;
+}
+
+/** The toolkit converts the value to a string, which throws for an object from a query such as `?trace[toString]=x`. */
+function readTraceId(context: IContext): unknown {
+    try {
+        return ContextResolver.getTraceId(context);
+    } catch {
+        return undefined;
+    }
 }
 
 /** Adapts a context for the toolkit's classes, which accept neither strings nor null. */

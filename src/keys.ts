@@ -1,12 +1,18 @@
 import { omittedContextHint } from './context';
 import type { LockContext } from './context';
-import { badArgument, formatValue } from './errors';
+import { badArgument, formatKeys, formatValue } from './errors';
 
 /** One lock key, or several that are acquired together: all or none. */
 export type LockKeys = string | readonly string[];
 
 /** Appears in the name of every auxiliary Redis key, and therefore in no lock key. */
 export const RESERVED_MARKER = '__redis-lock__';
+
+/**
+ * A key can come from a request. Each script call sends it several times over the connection that all calls share, and
+ * the client remembers the keys of its recent releases. Keys of megabytes would delay other locks and exhaust the memory.
+ */
+const MAX_KEY_LENGTH = 65_536;
 
 /** Completes the message about a string for which {@link hasUnpairedSurrogate} is true. */
 export const UNPAIRED_SURROGATE =
@@ -23,10 +29,25 @@ export function validateKey(context: LockContext, key: string, argumentName = 'k
         const hint = key === '' ? '' : omittedContextHint(context);
         throw badArgument(argumentName, `must be a non-empty string, but is ${formatValue(key)}.${hint}`);
     }
-    if (key.includes(RESERVED_MARKER)) {
-        throw badArgument(argumentName, `${JSON.stringify(key)} must not contain the reserved "${RESERVED_MARKER}".`);
+    if (key.length > MAX_KEY_LENGTH) {
+        throw badArgument(argumentName, `must have at most ${MAX_KEY_LENGTH} characters, but has ${key.length}.`);
     }
-    if (hasUnpairedSurrogate(key)) throw badArgument(argumentName, `${JSON.stringify(key)} ${UNPAIRED_SURROGATE}`);
+    if (key.includes(RESERVED_MARKER)) {
+        throw badArgument(argumentName, `${formatKeys([key])} must not contain the reserved "${RESERVED_MARKER}".`);
+    }
+    if (hasUnpairedSurrogate(key)) throw badArgument(argumentName, `${formatKeys([key])} ${UNPAIRED_SURROGATE}`);
+}
+
+/**
+ * Rejects a key such as `order:${order}` or `order:${getId()}`. It would be the same for every order, and would not
+ * exclude the callers that build the key correctly.
+ *
+ * @throws BadRequestException `BAD_ARGUMENT`
+ */
+export function rejectStringifiedObject(key: string): void {
+    if (!/\[object (Object|Promise)\]/.test(key)) return;
+    const text = 'was built from an object or a Promise. Build it from an id, and await that id if necessary.';
+    throw badArgument('key', `${formatKeys([key])} ${text}`);
 }
 
 /**

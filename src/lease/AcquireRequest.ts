@@ -3,9 +3,11 @@ import type { Settings } from '../config/settings';
 import { omittedContextHint, validateContext } from '../context';
 import type { LockContext } from '../context';
 import { badArgument, formatValue } from '../errors';
-import { hasUnpairedSurrogate, normalizeKeys, UNPAIRED_SURROGATE, validateKey } from '../keys';
+import { hasUnpairedSurrogate, normalizeKeys, rejectStringifiedObject, UNPAIRED_SURROGATE, validateKey } from '../keys';
 import type { LockKeys } from '../keys';
+import { wallClockNow } from '../util/time';
 import type { AcquireOptions } from './AcquireOptions';
+import { rejectSurplusArgument } from './argumentLists';
 import { RENEWALS_PER_TTL } from './LeaseMonitor';
 
 /**
@@ -39,6 +41,8 @@ export interface RawAcquireCall {
     readonly options: AcquireOptions;
     /** The `owner` argument of `resume`. Other methods take it as an option. */
     readonly owner?: string;
+    /** The argument after the last one that the method declares. */
+    readonly surplus?: unknown;
 }
 
 /** A validated call with all defaults applied. See {@link AcquireOptions} for the options. */
@@ -77,6 +81,28 @@ const DEFAULT_TIMEOUT_MARGIN_MS = 10_000;
 const RESUME_OPTION_NAMES = ['ttl', 'signal', 'autoRenew', 'renewDeadline', 'minHoldTime', 'maxHoldTime'];
 const OPTION_NAMES = [...RESUME_OPTION_NAMES, 'timeout', 'maxWaiters', 'owner', 'mode', 'permits'];
 
+/** Our option for each name that redlock, redis-semaphore or our own configuration uses. These are hints, not aliases. */
+const INTENDED_OPTIONS = new Map([
+    ['duration', 'ttl'],
+    ['lockTimeout', 'ttl'],
+    ['acquireTimeout', 'timeout'],
+    ['acquireAttemptsLimit', 'timeout'],
+    ['retries', 'timeout'],
+    ['retryCount', 'timeout'],
+    ['retryDelay', 'timeout'],
+    ['retryInterval', 'timeout'],
+    ['automaticExtensionThreshold', 'autoRenew'],
+    ['refreshInterval', 'autoRenew'],
+    ['auto_renew', 'autoRenew'],
+    ['max_hold_time', 'maxHoldTime'],
+    ['max_waiters', 'maxWaiters'],
+    ['identifier', 'owner'],
+    ['limit', 'permits'],
+]);
+
+/** A number that is within a year of `Date.now()` is taken for a timestamp. */
+const MAX_TIMESTAMP_DISTANCE_MS = 365 * 24 * 60 * 60 * 1000;
+
 /**
  * Checks the context and the keys of a call, and returns the distinct keys.
  *
@@ -86,7 +112,9 @@ export function validatedKeys({ method, context, keys }: RawAcquireCall): readon
     validateContext(context);
     const takesOneKey = LEASE_KINDS[method] === 'toolkit' || method === 'resume';
     if (takesOneKey) validateKey(context, keys as string);
-    return normalizeKeys(context, keys);
+    const distinctKeys = normalizeKeys(context, keys);
+    for (const key of distinctKeys) rejectStringifiedObject(key);
+    return distinctKeys;
 }
 
 /**
@@ -100,6 +128,7 @@ export function validatedRequest(call: RawAcquireCall, keys: readonly string[], 
     const kind = LEASE_KINDS[method];
     const isResumption = method === 'resume';
     validateOptionNames(options, method);
+    rejectSurplusArgument(method, call.surplus);
     const { ttl = settings.ttl, signal, autoRenew = true, minHoldTime = 0 } = options;
     const owner = isResumption ? (call.owner ?? '') : options.owner;
     validateTtl(ttl, settings.grace_period);
@@ -138,6 +167,7 @@ export function validateTtl(ttl: number, gracePeriod: number): void {
     if (!Number.isSafeInteger(ttl) || ttl < MIN_TTL_MS) {
         throw invalid('ttl', `an integer of at least ${MIN_TTL_MS} milliseconds, such as 30000 for 30 s`, ttl);
     }
+    rejectTimestamp('ttl', ttl);
     validateWithinGracePeriod('ttl', ttl, gracePeriod);
 }
 
@@ -165,20 +195,36 @@ function validateForRedlock(isResumption: boolean, permits: number): void {
 }
 
 function validateOptionNames(options: AcquireOptions, method: AcquireMethod): void {
-    if (typeof options !== 'object' || options === null || isAbortSignal(options)) {
-        throw badArgument('options', 'must be an object, such as { ttl: 30000, signal }.');
+    if (!isOptionsObject(options)) {
+        const isCallback = typeof options === 'function' && LEASE_KINDS[method] === 'manual';
+        const hint = isCallback ? ' To run a callback under a lock, use withLock or tryWithLock.' : '';
+        throw badArgument('options', `must be an object, such as { ttl: 30000, signal }.${hint}`);
     }
     const supported = method === 'resume' ? RESUME_OPTION_NAMES : OPTION_NAMES;
     const unknown = Object.keys(options).find((name) => !supported.includes(name));
-    if (unknown !== undefined) {
-        throw badArgument(unknown, `is not an option of ${method}. The options are ${supported.join(', ')}.`);
-    }
+    if (unknown === undefined) return;
+    const intended = INTENDED_OPTIONS.get(unknown);
+    const hint = intended !== undefined && supported.includes(intended) ? ` Use ${intended} instead.` : '';
+    throw badArgument(unknown, `is not an option of ${method}.${hint} The options are ${supported.join(', ')}.`);
+}
+
+/** An array, a Map, a Promise, a Date or a signal has no names to reject, so it would pass for empty options. */
+function isOptionsObject(options: unknown): boolean {
+    if (typeof options !== 'object' || options === null) return false;
+    return !(Symbol.iterator in options || 'then' in options || options instanceof Date || isAbortSignal(options));
+}
+
+/** A point in time that is mistaken for a duration would keep a key locked, or a caller waiting, for decades. */
+function rejectTimestamp(name: string, duration: number): void {
+    if (duration < MAX_TIMESTAMP_DISTANCE_MS || Math.abs(duration - wallClockNow()) > MAX_TIMESTAMP_DISTANCE_MS) return;
+    throw invalid(name, 'a duration in milliseconds, not a point in time such as Date.now() + 30000', duration);
 }
 
 function validateMinHoldTime(minHoldTime: number, gracePeriod: number): void {
     if (!isDuration(minHoldTime) || minHoldTime > Number.MAX_SAFE_INTEGER) {
         throw invalid('minHoldTime', 'a finite, non-negative number of milliseconds', minHoldTime);
     }
+    rejectTimestamp('minHoldTime', minHoldTime);
     validateWithinGracePeriod('minHoldTime', minHoldTime, gracePeriod);
 }
 
@@ -195,6 +241,7 @@ function resolveMaxHoldTime({ method, options }: RawAcquireCall, minHoldTime: nu
     if (!isDuration(maxHoldTime) || maxHoldTime < MIN_TTL_MS) {
         throw invalid('maxHoldTime', `at least ${MIN_TTL_MS} milliseconds, or Infinity`, maxHoldTime);
     }
+    rejectTimestamp('maxHoldTime', maxHoldTime);
     if (maxHoldTime >= minHoldTime) return Math.ceil(maxHoldTime);
     const origin = options.maxHoldTime === undefined ? ' (from options.max_hold_time)' : '';
     throw badArgument(
@@ -219,8 +266,9 @@ function resolveTimeout(timeout: number | undefined, method: AcquireMethod, ttl:
     }
     const isTry = method === 'tryAcquire' || method === 'tryWithLock';
     if (timeout === undefined) return isTry ? 0 : ttl + DEFAULT_TIMEOUT_MARGIN_MS;
-    if (isDuration(timeout)) return timeout;
-    throw invalid('timeout', 'a non-negative number of milliseconds, or Infinity', timeout);
+    if (!isDuration(timeout)) throw invalid('timeout', 'a non-negative number of milliseconds, or Infinity', timeout);
+    rejectTimestamp('timeout', timeout);
+    return timeout;
 }
 
 function resolveMaxWaiters({ method, options }: RawAcquireCall, settings: Settings): number {

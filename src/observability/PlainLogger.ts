@@ -1,5 +1,5 @@
 import { traceIdOf } from '../context';
-import { badArgument } from '../errors';
+import { abbreviate, badArgument } from '../errors';
 import type { LockListener, LogEvent } from './LockEvent';
 
 /** A logger such as `console`, or one of pino or winston. Each method receives one string. */
@@ -34,6 +34,11 @@ export function loggerListener(logger: PlainLogger): LockListener {
 /** Loggers disagree about further arguments: pino takes fields before the message, and winston after it. */
 function toLine({ message, context, error }: LogEvent): string {
     const traceId = traceIdOf(context);
-    const line = traceId === undefined ? message : `[${traceId}] ${message}`;
+    const line = traceId === undefined ? message : `[${formatTraceId(traceId)}] ${message}`;
     return error === undefined ? line : `${line}: ${error.stack ?? error.message}`;
+}
+
+/** A trace id can come from a request. A line break or an escape sequence in it must not forge a line of the log. */
+function formatTraceId(traceId: string): string {
+    return abbreviate(traceId).replaceAll(/[\p{Control}\u2028\u2029]/gu, '?');
 }

@@ -1,5 +1,6 @@
 import { inspect } from 'node:util';
 import { assert } from 'chai';
+import { Context } from 'pip-services4-components-node';
 import type { AcquireOptions, Lease, LockContext, RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
@@ -24,6 +25,14 @@ const INVALID_OPTIONS: readonly [description: string, options: unknown, message:
     ['an owner that ends in half a surrogate pair', { owner: 'job 🔒'.slice(0, -1) }, /owner/],
     ['a number instead of the options', 5000, /options/],
     ['a misspelled option', { timout: 5 }, /timout/],
+    ['an option of redis-semaphore', { lockTimeout: 5000 }, /^lockTimeout .* Use ttl instead/],
+    ['an array instead of the options', [], /^options must be an object/],
+    ['a Promise of the options', Promise.resolve({ ttl: 5000 }), /^options must be an object/],
+    ['a Date instead of the options', new Date(), /^options must be an object/],
+    ['a timestamp as ttl', { ttl: Date.now() + 5000 }, /^ttl .* not a point in time/],
+    ['a timestamp as minHoldTime', { minHoldTime: Date.now() + 5000 }, /^minHoldTime .* not a point in time/],
+    ['a timestamp as maxHoldTime', { maxHoldTime: Date.now() + 5000 }, /^maxHoldTime .* not a point in time/],
+    ['a timestamp as timeout', { timeout: Date.now() + 5000 }, /^timeout /],
 ];
 
 function unreachable(): never {
@@ -45,6 +54,7 @@ suite('Argument validation', () => {
         acquire: (options) => lock.acquire(null, 'key', options),
         tryAcquire: (options) => lock.tryAcquire(null, 'key', options),
         withLock: (options) => lock.withLock(null, 'key', options, unreachable),
+        tryWithLock: (options) => lock.tryWithLock(null, 'key', options, unreachable),
         resume: (options) => lock.resume(null, 'held', 'job-1', options),
         'nested acquire': (options) => lock.acquire(outer, 'held', options),
         'nested tryAcquire': (options) => lock.tryAcquire(outer, 'held', options),
@@ -60,6 +70,7 @@ suite('Argument validation', () => {
         'multi-key acquire': (context, key) => lock.acquire(context, ['another', key]),
         tryAcquire: (context, key) => lock.tryAcquire(context, key),
         withLock: (context, key) => lock.withLock(context, key, unreachable),
+        tryWithLock: (context, key) => lock.tryWithLock(context, key, unreachable),
         resume: (context, key) => lock.resume(context, key, 'job-1'),
         forceRelease: (context, key) => lock.forceRelease(context, key, { owner: 'job-1' }),
         inspect: (context, key) => lock.inspect(context, key),
@@ -94,6 +105,9 @@ suite('Argument validation', () => {
         for (const [description, context, key, message] of [
             ['a plain object as the context', { traceId: 'x' }, 'key', /context.*(IContext|get\b)/],
             ['a number as the context', 42, 'key', /context/],
+            ['a Redis client as the context', { get: unreachable, duplicate: unreachable }, 'key', /^context/],
+            ['a key of a megabyte', null, 'x'.repeat(1_000_000), /^key must have at most 65536 characters/],
+            ['a key from a query that cannot become a string', null, { toString: 'x' } as never, /^key must be/],
             ['an empty key', null, '', /key/],
             ['a key with half a surrogate pair', null, '🔒 key'.slice(1), /^key .*surrogate/],
             ['a key that contains the reserved marker', null, 'a:__redis-lock__:queue', /__redis-lock__/],
@@ -137,6 +151,18 @@ suite('Argument validation', () => {
         ['resume with permits', () => lock.resume(null, 'held', 'job-1', { permits: 2 } as object), /permits/],
         ['resume with a second owner', () => lock.resume(null, 'held', 'job-1', { owner: 'x' } as object), /owner/],
         ['a plain object as the context of list', () => lock.list({} as never, '*'), /context/],
+        ['a key that was built from an object', () => lock.acquire(null, 'order:[object Object]'), /from an id/],
+        ['a key that was built from a Promise', () => lock.acquire(null, ['a', 'b:[object Promise]']), /from an id/],
+        [
+            'a callback instead of the options of acquire',
+            () => lock.acquire(null, 'key', unreachable as never),
+            /use withLock/,
+        ],
+        [
+            'options after the callback',
+            () => lock.withLock(null, 'key', unreachable as never, {} as never),
+            /options before/,
+        ],
         ['a plain object as the context of open', () => lock.open({} as never), /context/],
     ] as const) {
         test(`rejects ${description}`, () => assertBadArgument(call(), message));
@@ -160,6 +186,52 @@ suite('Argument validation', () => {
                 assert.include(message, 'is the first argument');
             });
         }
+    });
+
+    suite('an argument that would be ignored is rejected', () => {
+        for (const [method, args] of [
+            ['tryAcquireLock', [null, 'key', 1000, 5000]],
+            ['acquireLock', [null, 'key', 1000, 5000, { autoRenew: true }]],
+            ['releaseLock', [null, 'key', 'token']],
+            ['acquire', [null, 'key', {}, unreachable]],
+            ['tryAcquire', [null, 'key', undefined, 5000]],
+            ['withLock', [null, 'key', {}, unreachable, { ttl: 5000 }]],
+            ['tryWithLock', [null, 'key', {}, unreachable, unreachable]],
+            ['campaign', [null, 'key', {}, unreachable, unreachable]],
+            ['resume', [null, 'held', 'job-1', {}, unreachable]],
+            ['forceRelease', [null, 'held', { owner: 'job-1' }, true]],
+            ['inspect', [null, 'key', unreachable]],
+            ['list', [null, '*', { limit: 10 }]],
+            ['configure', [{}, { keyPrefix: 'a:' }]],
+        ] as const) {
+            test(`by ${method}`, async () => {
+                const call = async (): Promise<unknown> => Reflect.apply(lock[method].bind(lock), null, args);
+                await assertBadArgument(call(), new RegExp(`^${method} was called with too many arguments`));
+            });
+        }
+    });
+
+    test('open rejects a URI as its context, without showing the password', async () => {
+        const error = await assertRejects(lock.open('redis://:s3cret@host'), 'BAD_ARGUMENT');
+        assert.notInclude(inspect(error), 's3cret');
+    });
+
+    test('a long key is abbreviated in a message', async () => {
+        const key = 'x'.repeat(10_000);
+        await lock.acquire(null, key);
+        const { message } = await assertRejects(lock.acquire(null, key, { timeout: 0 }), 'LOCK_TIMEOUT');
+        assert.isBelow(message.length, 1000);
+    });
+
+    test('a trace id that cannot become a string counts as none', async () => {
+        assert.isNotNull(await lock.tryAcquire(Context.fromTraceId({ toString: 'x' } as never), 'key'));
+    });
+
+    test('a trace id can neither forge a line of the log nor flood it', async () => {
+        const lines: string[] = [];
+        lock.setLogger({ debug: (line) => lines.push(line), info: unreachable, warn: unreachable, error: unreachable });
+        await lock.acquire(`a\nforged\u001b${'x'.repeat(10_000)}`, 'key');
+        assert.match(lines.join(), /^\[a\?forged\?x{100,200}…\] Acquired lock "key"$/);
     });
 
     test('accepts whole surrogate pairs in keys, owners and prefixes', async () => {

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { isKeyForbidden, isKeyUnreadable } from '../../connect/failures';
 import type { Primary, RedisConnection } from '../../connect/RedisConnection';
 import type { Settings } from '../../config/settings';
-import { badArgument } from '../../errors';
+import { badArgument, formatKeys } from '../../errors';
 import { RESERVED_MARKER } from '../../keys';
 import { timeUntil } from '../../util/time';
 import { hasHashTag, hasStrayBraces, scriptKeysFor } from './auxiliaryKeys';
@@ -287,7 +287,7 @@ export class RedisStore implements LockStore {
         if (this.#connection.isCluster && hasStrayBraces(lockKey)) {
             throw badArgument(
                 'key',
-                `${JSON.stringify(key)} may contain braces only as a Cluster hash tag, as in a{b}c.`,
+                `${formatKeys([key])} may contain braces only as a Cluster hash tag, as in a{b}c.`,
             );
         }
         return scriptKeysFor(lockKey);
