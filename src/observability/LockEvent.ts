@@ -51,7 +51,7 @@ export interface LockOperation {
      * - `acquire`: an acquiring call, with its wait. Elections are not included.
      * - `hold`: from a grant to its release or loss, however often it is re-entered. A lock that is left to expire may
      *   have no `end` event.
-     * - `critical_section`: the callback of `withLock`, and the release.
+     * - `critical_section`: the callback of `withLock` or `tryWithLock`, and the release.
      */
     readonly name: 'acquire' | 'hold' | 'critical_section';
     /** Without `options.key_prefix`. */
