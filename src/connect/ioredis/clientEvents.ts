@@ -24,6 +24,8 @@ export interface ClientEvents {
     onPrimaryLost(fault: Fault, wasIdle: boolean): void;
     /** A new connection is ready, so earlier errors and cached facts about the server are obsolete. */
     onReady(): void;
+    /** The runtime cannot reset a new TLS connection, so its requests may still arrive after it has been given up. */
+    onResetUnavailable(): void;
 }
 
 /** @param address reported in faults, except in a Cluster, whose nodes are reported individually */
@@ -62,7 +64,7 @@ function observeNode(node: NodeClient, address: string, events: ClientEvents, is
     let wasReady = false;
     let wasIdle = false;
     ignoreRepeatedSocketErrors(node);
-    resetAbandonedSockets(node);
+    resetAbandonedSockets(node, () => events.onResetUnavailable());
     node.on('error', (error: Error) => {
         // Later errors on the same socket are consequences of the first.
         socketError ??= error;

@@ -2,7 +2,8 @@
  * Everything that this package takes from ioredis and Node.js without their promise to keep it.
  *
  * Any update may remove a private member, and most of our uses would then stop silently. So `open` verifies each one
- * in PRIVATE_MEMBERS that its topology needs, and the TCP handle of a TLS socket.
+ * in PRIVATE_MEMBERS that its topology needs. Only the TCP handle of a TLS socket is optional, because Bun has none:
+ * without it, the client logs a warning and closes such a socket in the ordinary way.
  *
  * `sendCommand` and `Command#args` only make requests faster. If `canAssignArguments` finds that they have changed, the
  * lock uses the public `evalsha` method instead.
@@ -19,7 +20,6 @@
  */
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { TLSSocket } from 'node:tls';
 import { Command } from 'ioredis';
 import { badOption } from '../../errors';
 import type { LockError } from '../../errors';
@@ -57,7 +57,8 @@ interface Handle {
 export function requireMember(owner: object, name: PrivateMember): void {
     const [purpose, isUsable] = PRIVATE_MEMBERS[name];
     if (isUsable(Reflect.get(owner, name))) return;
-    throw unsupported('ioredis', versionOf(owner), name, purpose);
+    const text = `${versionOf(owner)} is not supported: the lock needs the private member "${name}" ${purpose}.`;
+    throw badOption('ioredis', `${text} Use another version of ioredis, or update pip-services4-redis-lock-node.`);
 }
 
 /**
@@ -79,7 +80,7 @@ export function verifyClient(client: RedisClient, onMissing: (error: LockError) 
         client.on('+node', (node: NodeClient) => reporting(() => verifyClient(node, onMissing)));
     } else {
         requireMember(client, 'commandQueue');
-        client.on('connect', () => reporting(() => verifySocket(client)));
+        client.on('connect', () => reporting(() => requireMember(client, 'stream')));
     }
 }
 
@@ -90,24 +91,11 @@ export function canAssignArguments(client: object): boolean {
     return isFunction(Reflect.get(client, 'sendCommand')) && command.getKeys()[0] === 'key';
 }
 
-/** Returns the TCP connection below a TLS socket, which Node.js does not expose. */
+/** Returns the TCP connection below a TLS socket, which Node.js does not expose. Undefined on Bun. */
 export function tcpHandleOf(socket: Socket): Handle | undefined {
     let handle = (socket as { _handle?: Handle | null })['_handle'] ?? undefined;
     while (handle !== undefined && handle.reset === undefined) handle = handle['_parent'];
     return handle;
-}
-
-function verifySocket(client: NodeClient): void {
-    requireMember(client, 'stream');
-    const socket = client.stream;
-    if (!(socket instanceof TLSSocket) || socket.destroyed || socket.remotePort === undefined) return;
-    if (tcpHandleOf(socket) !== undefined) return;
-    throw unsupported('Node.js', process.version, '_handle._parent', 'to reset a TLS connection');
-}
-
-function unsupported(product: string, version: string, member: string, purpose: string): LockError {
-    const text = `${version} is not supported: the lock needs the private member "${member}" ${purpose}.`;
-    return badOption(product, `${text} Use another version of ${product}, or update pip-services4-redis-lock-node.`);
 }
 
 /** An application's client can come from another copy of ioredis than ours, so this looks for the one that has its class. */

@@ -10,12 +10,17 @@ import { TLSSocket } from 'node:tls';
 import { tcpHandleOf } from './internals';
 import type { NodeClient } from './RedisClient';
 
-/** Makes each socket of a client end with a reset, unless it is closed with `end` and all its requests get their reply. */
-export function resetAbandonedSockets(client: NodeClient): void {
+/**
+ * Makes each socket of a client end with a reset, unless it is closed with `end` and all its requests get their reply.
+ *
+ * @param onUnavailable called for each TLS socket that the runtime cannot reset. That socket is left as it is.
+ */
+export function resetAbandonedSockets(client: NodeClient, onUnavailable: () => void): void {
     client.on('connect', () => {
         const socket = client.stream;
         // Only TCP retransmits. And a socket that was given up while it was connecting carries no request.
         if (socket?.remotePort === undefined || !socket.writable) return;
+        if (socket instanceof TLSSocket && tcpHandleOf(socket) === undefined) return onUnavailable();
         const destroy = socket.destroy.bind(socket);
         socket.destroy = (error) => {
             // `resetAndDestroy` takes no error, but it calls `destroy`.

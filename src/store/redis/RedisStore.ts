@@ -100,6 +100,7 @@ export class RedisStore implements LockStore {
         this.#listener = listener;
         await this.#connection.open(() => probeScripts(this.#connection, this.#settings), {
             onFewerReplicas: (address, required) => listener.onFewerReplicas?.(address, required),
+            onResetUnavailable: () => listener.onResetUnavailable?.(),
             onConnectionLost: (address, cause, wasIdle) => {
                 this.#gracePeriod.onConnectionLost();
                 listener.onConnectionLost(address, cause, wasIdle);

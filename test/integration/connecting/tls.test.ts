@@ -14,6 +14,7 @@ import type { Settings } from '../../support/locks';
 import { recordClients } from '../../support/recordClients';
 import { RedisServer } from '../../support/RedisServer';
 import { assertRejects } from '../../support/assertRejects';
+import { openObservedLock, TelemetryRecorder } from '../../support/telemetry';
 import { waitFor } from '../../support/waitFor';
 
 /** A server's TLS port is this much higher than its plain port. */
@@ -167,15 +168,20 @@ suite('TLS', () => {
         });
     }
 
-    test('open fails and names the version of Node.js if that hides the TCP connection of a TLS socket', async () => {
+    test('a runtime that hides the TCP connection of a TLS socket, as Bun does, works with one warning', async () => {
         const { client } = servers[0] as RedisServer;
         await client.ping();
         const tcpPrototype = Object.getPrototypeOf(Reflect.get(client.stream, '_handle')) as { reset: unknown };
         const { reset } = tcpPrototype;
         tcpPrototype.reset = undefined;
         afterTest(() => (tcpPrototype.reset = reset));
-        const { message } = await assertRejects(openLock(settings), 'BAD_OPTION');
-        assert.include(message, `Node.js ${process.version} is not supported`);
+        const recorder = new TelemetryRecorder();
+        const lock = await openObservedLock(recorder, settings);
+        await client.call('client', 'kill', 'type', 'normal');
+        await lock.withLock(null, 'without-reset', () => undefined);
+        await lock.close(null);
+        await waitFor(async () => (await client.info('clients')).includes('connected_clients:1\r'));
+        assert.lengthOf(recorder.linesMatching(/^warn .*cannot reset a TLS connection/), 1);
     });
 
     test('open suggests TLS when a plain connection reaches a TLS port', async () => {
