@@ -9,6 +9,7 @@ import type { Script } from '../../src/connect/Script';
 import { badOption, serverError } from '../../src/errors';
 import { LinkedList } from '../../src/util/LinkedList';
 import { RETRY_BATCH_SIZE } from '../../src/util/retry';
+import { monotonicNow } from '../../src/util/time';
 import { forcedRelease } from '../../src/store/LockStore';
 import type { Release } from '../../src/store/LockStore';
 import { RedisStore } from '../../src/store/redis/RedisStore';
@@ -75,6 +76,12 @@ suite('The release queue of a RedisStore', () => {
         const failure = assertRejects(release(holderId, terms));
         sent.at(-1)?.fail(error);
         await failure;
+    }
+
+    /** Simulates the loss of a server that was alive until now, and the end of its outage. */
+    function reconnect(): void {
+        connectionListener.onWritesAtRisk?.('server', { lastSeenAt: monotonicNow(), servedKey: () => true });
+        connectionListener.onConnectionRestored('server', 0);
     }
 
     test('sends nothing twice if replies arrive in order', async () => {
@@ -155,13 +162,28 @@ suite('The release queue of a RedisStore', () => {
         void release('delivered');
         void release('in flight');
         await answer(0, true);
-        connectionListener.onConnectionRestored('server', 0);
-        connectionListener.onConnectionRestored('server', 0);
+        reconnect();
+        reconnect();
         await answer(2, false);
         await answer(1, true);
         await waitFor(() => !store.hasPendingReleases);
         assert.deepEqual(names(), ['release delivered', 'release in flight', 'release delivered']);
     });
+
+    for (const wasHeld of [true, false]) {
+        test(`a later failover ${wasHeld ? 'repeats a repetition that found its lock' : 'ignores a needless repetition'}`, async () => {
+            let elapsed = 0;
+            stubTime({ monotonicNow: () => elapsed });
+            void release('a');
+            await answer(0, true);
+            elapsed = 4000;
+            reconnect();
+            await answer(1, wasHeld);
+            elapsed = 8000;
+            reconnect();
+            assert.strictEqual(store.hasPendingReleases, wasHeld);
+        });
+    }
 
     test('probes with one release, and then delivers the others in batches', async () => {
         const count = 3 * RETRY_BATCH_SIZE;

@@ -17,6 +17,7 @@ import { Subscription } from './Subscription';
 import type { MessageHandler } from './Subscription';
 import { WriteBatcher } from './WriteBatcher';
 
+export type { LostPrimary } from './clientEvents';
 export type { Argument } from './RedisClient';
 export type { MessageHandler } from './Subscription';
 
@@ -96,9 +97,9 @@ export class Driver {
         for (const event of ['close', 'end', '-node']) this.#client.on(event, this.#refreshOptions);
         observeClient(this.#client, this.address, {
             ...events,
-            onPrimaryLost: (fault, wasIdle) => {
+            onPrimaryLost: (fault, primary, wasIdle) => {
                 this.#wasClosedWhileIdle = wasIdle;
-                events.onPrimaryLost(fault, wasIdle);
+                events.onPrimaryLost(fault, primary, wasIdle);
             },
         });
         this.#client.on('ready', () => this.#subscription?.onPublisherRestored());

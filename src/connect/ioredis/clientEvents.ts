@@ -1,8 +1,9 @@
 /* Translates the events of standalone, Sentinel and Cluster clients into one vocabulary. */
 import { errorCode } from '../../errors';
 import { outsideCallerContext } from '../../util/asyncContext';
+import { monotonicNow } from '../../util/time';
 import { isConnectionClosed, UNEXPLAINED_CLOSE } from '../failures';
-import { slotOwners } from './hashSlots';
+import { hashSlotOf, slotOwners } from './hashSlots';
 import { isClusterClient } from './RedisClient';
 import type { ClusterClient, NodeClient, RedisClient } from './RedisClient';
 import { resetAbandonedSockets } from './socketReset';
@@ -13,6 +14,23 @@ export interface Fault {
     readonly error: unknown;
 }
 
+/** Says which writes the successor of a lost primary may lack: those to its keys, shortly before it was last seen. */
+export interface LostPrimary {
+    /** When it was last known to be alive, on the monotonic clock. Undefined if it has never answered. */
+    readonly lastSeenAt: number | undefined;
+    /** Whether the loss concerns a key. Call it at once, because a Cluster's slot map changes. */
+    servedKey(key: string): boolean;
+}
+
+/** What is known about a server. In a Cluster, it outlasts the client of the node, which ends with its connection. */
+interface Server extends LostPrimary {
+    lastSeenAt: number | undefined;
+    isPrimary(): boolean;
+}
+
+/** The first byte of an error reply. */
+const ERROR_MARKER = '-'.charCodeAt(0);
+
 export interface ClientEvents {
     /** A connection or a connection attempt failed. ioredis rejects the affected commands without this cause. */
     onError(fault: Fault): void;
@@ -21,7 +39,7 @@ export interface ClientEvents {
      *
      * @param wasIdle whether the other side closed a working connection that had no request in flight
      */
-    onPrimaryLost(fault: Fault, wasIdle: boolean): void;
+    onPrimaryLost(fault: Fault, primary: LostPrimary, wasIdle: boolean): void;
     /** A new connection is ready, so earlier errors and cached facts about the server are obsolete. */
     onReady(): void;
     /** The runtime cannot reset a new TLS connection, so its requests may still arrive after it has been given up. */
@@ -32,7 +50,7 @@ export interface ClientEvents {
 export function observeClient(client: RedisClient, address: string, events: ClientEvents): void {
     client.on('ready', () => events.onReady());
     if (isClusterClient(client)) observeCluster(client, address, events);
-    else observeNode(client, address, events, () => true);
+    else observeNode(client, address, events, { lastSeenAt: undefined, isPrimary: () => true, servedKey: () => true });
 }
 
 /** Resolves if the Cluster node at `address` responds, or if its slots have been taken over. */
@@ -59,7 +77,7 @@ export function ignoreRepeatedSocketErrors(client: Pick<NodeClient, 'on' | 'stre
     for (const event of ['connect', 'error']) client.on(event, () => client.stream?.on('error', () => undefined));
 }
 
-function observeNode(node: NodeClient, address: string, events: ClientEvents, isPrimary: () => boolean): void {
+function observeNode(node: NodeClient, address: string, events: ClientEvents, server: Server): void {
     let socketError: Error | undefined;
     let wasReady = false;
     let wasIdle = false;
@@ -88,7 +106,15 @@ function observeNode(node: NodeClient, address: string, events: ClientEvents, is
         const onClosedByPeer = (): void => {
             wasIdle = wasReady && socketError === undefined && node.commandQueue.length === 0;
         };
-        node.stream?.prependOnceListener('end', onClosedByPeer);
+        node.stream?.prependOnceListener('end', () => {
+            onClosedByPeer();
+            // A reset, or a close in answer to a request, can come from the successor of a server that died long ago.
+            if (wasIdle) server.lastSeenAt = monotonicNow();
+        });
+        // Errors do not count, because a former primary answers READONLY or MOVED long after it was replaced.
+        node.stream?.on('data', (data: Buffer) => {
+            if (data[0] !== ERROR_MARKER) server.lastSeenAt = monotonicNow();
+        });
         // Some load balancers end an idle connection with a reset.
         node.stream?.prependOnceListener('error', (error) => errorCode(error) === 'ECONNRESET' && onClosedByPeer());
     });
@@ -100,7 +126,7 @@ function observeNode(node: NodeClient, address: string, events: ClientEvents, is
         if (wasReady || socketError !== undefined) {
             const fault = { address, error: socketError ?? new Error(UNEXPLAINED_CLOSE) };
             events.onError(fault);
-            if (isPrimary()) events.onPrimaryLost(fault, wasIdle);
+            if (server.isPrimary()) events.onPrimaryLost(fault, server, wasIdle);
         }
         wasReady = false;
         wasIdle = false;
@@ -115,10 +141,16 @@ function observeCluster(cluster: ClusterClient, address: string, events: ClientE
         if (!isConnectionClosed(error)) events.onError({ address: nodeAddress, error });
     });
 
+    const servers = new Map<string, Server>();
     cluster.on('+node', (node: NodeClient) => {
         const nodeAddress = clusterAddressOf(node);
-        const ownsSlots = (): boolean => slotOwners(cluster).includes(nodeAddress);
-        observeNode(node, nodeAddress, events, ownsSlots);
+        const server = servers.get(nodeAddress) ?? {
+            lastSeenAt: undefined,
+            isPrimary: () => slotOwners(cluster).includes(nodeAddress),
+            servedKey: (key) => cluster.slots[hashSlotOf(key)]?.[0] === nodeAddress,
+        };
+        servers.set(nodeAddress, server);
+        observeNode(node, nodeAddress, events, server);
         onDuplicateError(node, (error) => events.onError({ address: nodeAddress, error }));
     });
 
@@ -136,11 +168,18 @@ function observeCluster(cluster: ClusterClient, address: string, events: ClientE
         owners = slotOwners(cluster);
         for (const previous of new Set(previousOwners.filter((owner, slot) => owner !== owners[slot]))) {
             if (previous === undefined) continue;
+            const servedKey = (key: string): boolean => {
+                const slot = hashSlotOf(key);
+                return previousOwners[slot] === previous && owners[slot] !== previous;
+            };
             events.onPrimaryLost(
                 { address: previous, error: new Error('hash slots have moved to another node') },
+                { lastSeenAt: servers.get(previous)?.lastSeenAt, servedKey },
                 false,
             );
         }
+        const members = new Set(cluster.nodes('all').map(clusterAddressOf));
+        for (const known of servers.keys()) if (!members.has(known)) servers.delete(known);
     });
 }
 

@@ -101,6 +101,11 @@ export class RedisStore implements LockStore {
         await this.#connection.open(() => probeScripts(this.#connection, this.#settings), {
             onFewerReplicas: (address, required) => listener.onFewerReplicas?.(address, required),
             onResetUnavailable: () => listener.onResetUnavailable?.(),
+            onWritesAtRisk: (address, primary) => {
+                if (primary.lastSeenAt === undefined) return;
+                const servedKey = (key: string): boolean => primary.servedKey(this.#settings.key_prefix + key);
+                this.#releases.noteAtRisk(address, primary.lastSeenAt, servedKey);
+            },
             onConnectionLost: (address, cause, wasIdle) => {
                 this.#gracePeriod.onConnectionLost();
                 listener.onConnectionLost(address, cause, wasIdle);
@@ -108,7 +113,7 @@ export class RedisStore implements LockStore {
             onReconnectFailed: (address, cause) => listener.onReconnectFailed?.(address, cause),
             onConnectionRestored: (address, downtimeMs) => {
                 this.#gracePeriod.onConnectionRestored();
-                this.#releases.repeatRecent(address);
+                this.#releases.repeatAtRisk(address);
                 listener.onConnectionRestored(address, downtimeMs);
             },
         });

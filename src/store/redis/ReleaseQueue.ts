@@ -7,7 +7,13 @@ import { monotonicNow } from '../../util/time';
 import { sequenceOf } from '../holderId';
 import type { Release } from '../LockStore';
 
-/** Enough for the releases within a typical replication lag. */
+/**
+ * How far a replica is assumed to lag at most. A longer time would cover more failovers, but each reconnect of a fleet
+ * sends Redis the releases of this period again, and that often hits a primary which has just been promoted.
+ */
+const MAX_REPLICATION_LAG_MS = 5000;
+
+/** Limits the memory and the repeated releases of a very busy client. */
 const RECENT_RELEASE_COUNT = 1000;
 
 /** An acquire, transfer, renewal or inspection. */
@@ -34,6 +40,12 @@ interface PendingRelease {
     retry: ListNode<Retry> | undefined;
 }
 
+interface DeliveredRelease {
+    readonly release: Release;
+    /** When its reply arrived, on the monotonic clock. */
+    readonly deliveredAt: number;
+}
+
 /**
  * Delivers the releases, rollbacks and transfers back of one connection, through any outage. Nothing else retries them.
  *
@@ -57,8 +69,10 @@ export class ReleaseQueue {
     #sequence = 0;
     readonly #retries = new RetryScheduler();
     /** A ring buffer of delivered releases. */
-    readonly #recent: Release[] = [];
+    readonly #recent: DeliveredRelease[] = [];
     #deliveredCount = 0;
+    /** For each server that has an outage, the delivered releases that its successor may lack. */
+    readonly #atRisk = new Map<string, Set<Release>>();
     /** Those of the recent releases that are being repeated. */
     readonly #repeating = new Set<Release>();
     #isClosed = false;
@@ -133,9 +147,27 @@ export class ReleaseQueue {
         }
     }
 
-    /** Sends the recent releases again, because after a failover the new primary may have a grant but not its release. */
-    repeatRecent(server: string): void {
-        for (const release of this.#recent) {
+    /**
+     * Notes the releases that a lost server may have confirmed without replicating them. After a failover, the new
+     * primary would have their grants, and keep the keys until they expire. They are selected now, so that the length
+     * of the outage does not matter.
+     *
+     * @param lastSeenAt when the server was last known to be alive, on the monotonic clock
+     * @param servedKey whether a key was on that server
+     */
+    noteAtRisk(server: string, lastSeenAt: number, servedKey: (key: string) => boolean): void {
+        const atRisk = this.#atRisk.get(server) ?? new Set();
+        this.#atRisk.set(server, atRisk);
+        for (const { release, deliveredAt } of this.#recent) {
+            if (deliveredAt >= lastSeenAt - MAX_REPLICATION_LAG_MS && servedKey(release.key)) atRisk.add(release);
+        }
+    }
+
+    /** Sends the releases that {@link ReleaseQueue.noteAtRisk} has noted again, once the server's outage has ended. */
+    repeatAtRisk(server: string): void {
+        const atRisk = this.#atRisk.get(server) ?? [];
+        this.#atRisk.delete(server);
+        for (const release of atRisk) {
             if (this.#repeating.has(release) || this.#isAbandoned(release)) continue;
             this.#repeating.add(release);
             this.#scheduleRetry(this.#enqueue(release), server);
@@ -169,7 +201,10 @@ export class ReleaseQueue {
             pending.sending = Promise.all(ends).then(() => this.#attempt(pending));
             pending.sending.catch(() => undefined);
         } else {
-            if (!this.#repeating.has(release)) this.#recent[this.#deliveredCount++ % RECENT_RELEASE_COUNT] = release;
+            // A repeated release that has found its lock is a new write, which the next failover can lose too.
+            if (wasHeld || !this.#repeating.has(release)) {
+                this.#recent[this.#deliveredCount++ % RECENT_RELEASE_COUNT] = { release, deliveredAt: monotonicNow() };
+            }
             this.#finish(pending);
         }
         return wasHeld;
