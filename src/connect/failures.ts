@@ -164,6 +164,11 @@ export function isKeyUnreadable(error: unknown): boolean {
     return isKeyForbidden(error) || wordingOf(error).includes('WRONGTYPE');
 }
 
+/** Tests whether a Cluster node refuses a request. With `cluster-allow-reads-when-down`, only a script's write fails. */
+export function isClusterDownReply(error: unknown): boolean {
+    return /^CLUSTERDOWN|while the cluster is down/.test(wordingOf(error));
+}
+
 /** Tests whether a write has reached a replica. */
 export function isReadOnlyReply(error: unknown): boolean {
     return wordingOf(error).includes('READONLY');

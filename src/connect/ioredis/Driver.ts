@@ -4,14 +4,15 @@ import { outsideCallerContext } from '../../util/asyncContext';
 import { Backoff } from '../../util/retry';
 import { startTimer, stopTimer } from '../../util/time';
 import type { Script } from '../Script';
-import { checkClusterNode, clusterAddressOf, observeClient } from './clientEvents';
+import { checkClusterNode, observeCluster, observeServer } from './clientEvents';
 import type { ClientEvents } from './clientEvents';
 import { createEvalsha } from './evalsha';
 import type { Evalsha } from './evalsha';
+import { DownNodes } from './DownNodes';
 import { hashSlotOf, KeyFinder, readSlotOwners } from './hashSlots';
 import { verifyClient } from './internals';
-import { isClusterClient } from './RedisClient';
-import type { Argument, NodeClient, RedisClient } from './RedisClient';
+import { clusterAddressOf, isClusterClient } from './RedisClient';
+import type { Argument, ClusterClient, NodeClient, RedisClient } from './RedisClient';
 import { StallDetector } from './StallDetector';
 import { Subscription } from './Subscription';
 import type { MessageHandler } from './Subscription';
@@ -46,6 +47,8 @@ export class Driver {
     readonly #batcher: WriteBatcher | undefined;
     readonly #evalsha: Evalsha;
     readonly #keyFinder = new KeyFinder();
+    /** Present once a Cluster client has been started. */
+    #downNodes: DownNodes | undefined;
     #stallDetector: StallDetector | undefined;
     #subscription: Subscription | undefined;
     #reconnectTimer: NodeJS.Timeout | undefined;
@@ -95,13 +98,15 @@ export class Driver {
      */
     start(stallTimeoutMs: number, events: ClientEvents): void {
         for (const event of ['close', 'end', '-node']) this.#client.on(event, this.#refreshOptions);
-        observeClient(this.#client, this.address, {
+        const observer: ClientEvents = {
             ...events,
             onPrimaryLost: (fault, primary, wasIdle) => {
                 this.#wasClosedWhileIdle = wasIdle;
                 events.onPrimaryLost(fault, primary, wasIdle);
             },
-        });
+        };
+        if (isClusterClient(this.#client)) this.#observeCluster(this.#client, observer);
+        else observeServer(this.#client, this.address, observer);
         this.#client.on('ready', () => this.#subscription?.onPublisherRestored());
         this.#reconnectWhenEnded();
         this.#stallDetector = new StallDetector(stallTimeoutMs, () => this.#nodeClients());
@@ -166,8 +171,17 @@ export class Driver {
      *
      * @param probe the request that shows this for a single server
      */
-    confirmRecovery(address: string, probe: () => Promise<unknown>): Promise<unknown> {
-        return isClusterClient(this.#client) ? checkClusterNode(this.#client, address) : probe();
+    async confirmRecovery(address: string, probe: () => Promise<unknown>): Promise<void> {
+        if (!isClusterClient(this.#client) || this.#downNodes === undefined) return void (await probe());
+        await checkClusterNode(this.#client, address, this.#downNodes);
+        // The attempts to subscribe that have failed during the outage say nothing about the next one.
+        if (this.#subscription?.isActive === false) this.#subscription.onPublisherRestored();
+    }
+
+    /** Verifies in the background that the subscriber is connected and, in a Cluster, that its node still belongs to it. */
+    checkSubscription(): void {
+        this.#subscription?.ping();
+        if (this.#subscription?.client !== undefined) this.#downNodes?.suspect(this.#subscription.client);
     }
 
     /** Subscribes to the driver's only channel. Idempotent. Resolves after the first attempt, and never rejects. */
@@ -177,6 +191,17 @@ export class Driver {
             () => new Subscription(channel, onMessage, this.#client, () => this.#createSubscriber()),
         );
         await this.#subscription.firstAttempt;
+    }
+
+    #observeCluster(cluster: ClusterClient, events: ClientEvents): void {
+        const downNodes = new DownNodes(cluster);
+        this.#downNodes = downNodes;
+        observeCluster(cluster, this.address, events, downNodes);
+        cluster.on('refresh', () => {
+            const subscriber = this.#subscription?.client;
+            // The subscription then chooses another node.
+            if (subscriber !== undefined && downNodes.isStranded(subscriber)) subscriber.disconnect();
+        });
     }
 
     /** Sentinel and Cluster clients are configured to give up after one round, so that their pending calls fail. */

@@ -46,3 +46,8 @@ export type RedisClient = NodeClient | ClusterClient;
 export function isClusterClient(client: RedisClient): client is ClusterClient {
     return 'nodes' in client;
 }
+
+/** Formats the address as it appears in the slot map. */
+export function clusterAddressOf({ options }: NodeClient): string {
+    return `${options.host}:${options.port}`;
+}

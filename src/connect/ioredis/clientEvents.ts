@@ -3,9 +3,11 @@ import { errorCode } from '../../errors';
 import { outsideCallerContext } from '../../util/asyncContext';
 import { monotonicNow } from '../../util/time';
 import { isConnectionClosed, UNEXPLAINED_CLOSE } from '../failures';
+import { CLUSTER_DOWN, refreshSlots } from './DownNodes';
+import type { DownNodes } from './DownNodes';
 import { hashSlotOf, slotOwners } from './hashSlots';
-import { isClusterClient } from './RedisClient';
-import type { ClusterClient, NodeClient, RedisClient } from './RedisClient';
+import { clusterAddressOf } from './RedisClient';
+import type { ClusterClient, NodeClient } from './RedisClient';
 import { resetAbandonedSockets } from './socketReset';
 
 /** An error of a connection, and the server that it concerns. */
@@ -46,25 +48,24 @@ export interface ClientEvents {
     onResetUnavailable(): void;
 }
 
-/** @param address reported in faults, except in a Cluster, whose nodes are reported individually */
-export function observeClient(client: RedisClient, address: string, events: ClientEvents): void {
+/** Observes the client of a standalone server, or of a Sentinel-managed primary. */
+export function observeServer(client: NodeClient, address: string, events: ClientEvents): void {
     client.on('ready', () => events.onReady());
-    if (isClusterClient(client)) observeCluster(client, address, events);
-    else observeNode(client, address, events, { lastSeenAt: undefined, isPrimary: () => true, servedKey: () => true });
+    observeNode(client, address, events, { lastSeenAt: undefined, isPrimary: () => true, servedKey: () => true });
 }
 
-/** Resolves if the Cluster node at `address` responds, or if its slots have been taken over. */
-export async function checkClusterNode(cluster: ClusterClient, address: string): Promise<void> {
-    const refreshError = await new Promise((resolve) => cluster.refreshSlotsCache(resolve));
-    // No known node answers, for example because all pods have new addresses. Start again from the seeds.
-    if (refreshError && cluster.status === 'ready') cluster.disconnect(true);
+/** Resolves if the Cluster node at `address` serves requests, or if its slots have been taken over. */
+export async function checkClusterNode(cluster: ClusterClient, address: string, downNodes: DownNodes): Promise<void> {
+    const findNode = (): NodeClient | undefined =>
+        cluster.nodes('master').find((primary) => clusterAddressOf(primary) === address);
+    const known = findNode();
+    // All nodes of a Cluster can be down at once, so they share their refreshes of the slot map.
+    if (known !== undefined && downNodes.has(known)) return downNodes.confirmUp(known);
+    await refreshSlots(cluster);
     // The client reconnects as a whole when its last node has closed. This waits for that attempt.
     if (cluster.status !== 'ready') await cluster.call('ping');
-    const node = cluster.nodes('master').find((primary) => clusterAddressOf(primary) === address);
-    if (node !== undefined) {
-        await node.call('ping');
-        return;
-    }
+    const node = findNode();
+    if (node !== undefined) return downNodes.confirmUp(node);
     const isStillOwner = slotOwners(cluster).includes(address);
     if (isStillOwner || cluster.status !== 'ready') throw new Error('Connection is closed.');
 }
@@ -133,8 +134,15 @@ function observeNode(node: NodeClient, address: string, events: ClientEvents, se
     });
 }
 
-function observeCluster(cluster: ClusterClient, address: string, events: ClientEvents): void {
+/** @param address reported in the faults that concern no single node */
+export function observeCluster(
+    cluster: ClusterClient,
+    address: string,
+    events: ClientEvents,
+    downNodes: DownNodes,
+): void {
     connectOutsideCallerContext(cluster);
+    cluster.on('ready', () => events.onReady());
     // The Cluster's own errors only summarize the errors of its nodes.
     cluster.on('error', () => undefined);
     cluster.on('node error', (error: Error, nodeAddress: string) => {
@@ -152,6 +160,10 @@ function observeCluster(cluster: ClusterClient, address: string, events: ClientE
         servers.set(nodeAddress, server);
         observeNode(node, nodeAddress, events, server);
         onDuplicateError(node, (error) => events.onError({ address: nodeAddress, error }));
+        downNodes.watch(node, () => {
+            if (!server.isPrimary()) return;
+            events.onPrimaryLost({ address: nodeAddress, error: new Error(CLUSTER_DOWN) }, server, false);
+        });
     });
 
     const reportIfEmpty = (): void => {
@@ -202,9 +214,4 @@ function onDuplicateError(node: NodeClient, listener: (error: Error) => void): v
         client.on('error', listener);
         return client;
     };
-}
-
-/** Formats the address as it appears in the slot map. */
-export function clusterAddressOf({ options }: NodeClient): string {
-    return `${options.host}:${options.port}`;
 }

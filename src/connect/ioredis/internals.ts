@@ -14,7 +14,8 @@
  * - A client reads its `options` whenever it connects or gets an error reply, so they can be changed (rotated
  *   passwords, the SNI name of each Cluster node, the cause of a reconnect).
  * - The result of `natMap` reaches `tls.connect` (a Sentinel that announces an IP address).
- * - A Cluster reads the slot map through `duplicate` of a node (the explanation of a certificate that does not match).
+ * - A Cluster reads the slot map through `duplicate` of a node (the explanation of a certificate that does not match,
+ *   and the choice of a node that is not cut off from its Cluster).
  * - `disconnect` ends the socket, and destroys it after `disconnectTimeout` (abandoned requests).
  * - The error messages that `../failures.ts` matches (outages and slot migrations).
  */
