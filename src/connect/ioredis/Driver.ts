@@ -223,6 +223,8 @@ export class Driver {
         const nodes = isClusterClient(this.#client) ? this.#client.nodes('master') : [this.#client];
         const subscriber = nodes[Math.floor(Math.random() * nodes.length)]?.duplicate({ retryStrategy: null });
         subscriber?.on('end', this.#refreshOptions);
+        // If the chosen node has failed, that is an outage, and not a server that forbids notifications.
+        if (subscriber !== undefined) this.#downNodes?.suspect(subscriber);
         return subscriber;
     }
 

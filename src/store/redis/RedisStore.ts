@@ -247,8 +247,10 @@ export class RedisStore implements LockStore {
         if (nonce !== undefined && !mayBeHandedOff) this.#standbys.delete(holderId);
         if (typeof reply !== 'number') {
             if (reply[0] === 'grace') throw this.#gracePeriodError(key, reply);
-            // The reply rules out an outage as the cause.
-            if (this.#connection.hasSubscriptionFailed) this.#listener?.onNotificationsMissing?.(this.address);
+            // The reply rules out an outage of this server as the cause, but not that of another Cluster node.
+            if (this.#connection.hasSubscriptionFailed && this.#connection.isReachable) {
+                this.#listener?.onNotificationsMissing?.(this.address);
+            }
             return this.#toContended(reply, ticket !== undefined);
         }
         // If the connection dropped while the request was in flight, a restarted server may have granted it.
