@@ -60,7 +60,7 @@ const BACKEND_LOST =
  * Redis 6 prefixes errors that occur inside a script.
  */
 const UNAVAILABLE =
-    /^(LOADING|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|BUSY|NOREPLICAS|UNBLOCKED)|READONLY|WAIT cannot be used with|max number of clients/;
+    /^(LOADING|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|BUSY|NOREPLICAS|UNBLOCKED)|READONLY|WAIT cannot be used with|max number of clients|while the cluster is down/;
 
 /** Replies that precede the execution of a script. Any other error can interrupt one that has already written. */
 const UNEXECUTED = /^(LOADING|MASTERDOWN|CLUSTERDOWN|BUSY|NOSCRIPT|NOAUTH)|READONLY/;

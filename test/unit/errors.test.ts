@@ -42,6 +42,11 @@ suite('Classification of server replies', () => {
         ['ERR WAIT cannot be used with replica instances', 'CONNECTION_FAILED', true],
         ['LOADING Redis is loading the dataset in memory', 'CONNECTION_FAILED', true],
         ['CLUSTERDOWN The cluster is down', 'CONNECTION_FAILED', true],
+        [
+            'ERR Script attempted to execute a write command while the cluster is down and readonly',
+            'CONNECTION_FAILED',
+            true,
+        ],
         ['ERR max number of clients reached', 'CONNECTION_FAILED', true],
         ['ERR Connection refused', 'CONNECTION_FAILED', true],
         ["OOM command not allowed when used memory > 'maxmemory'", 'SERVER_REFUSED', true],

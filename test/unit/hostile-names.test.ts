@@ -33,6 +33,7 @@ const HOSTILE_PHRASES = [
     'upstream failure',
     'max number of clients',
     'DB index',
+    'while the cluster is down',
     "a' key READONLY 'b",
     'User x has no certificate',
     'connect ETIMEDOUT x',
@@ -107,9 +108,11 @@ const ERRORS: readonly (readonly [title: string, names: readonly string[], creat
 /** Returns the answer to every question that the package asks about an error. */
 function answersFor(error: Error): unknown[] {
     const { failureKind, isConnectionClosed, isKeyForbidden, isKeyUnreadable, isReadOnlyReply } = failures;
-    const { isUnexplainedDisconnect, wasRefusedUnexecuted } = failures;
+    const { isClusterDownReply, isUnexplainedDisconnect, wasRefusedUnexecuted } = failures;
     const questions = [failureKind, isConnectionClosed, isKeyForbidden, isKeyUnreadable, isReadOnlyReply];
-    return [...questions, isUnexplainedDisconnect, wasRefusedUnexecuted].map((question) => question(error));
+    return [...questions, isClusterDownReply, isUnexplainedDisconnect, wasRefusedUnexecuted].map((question) =>
+        question(error),
+    );
 }
 
 function verdictsOn(cause: Error, address: string): unknown[] {
