@@ -17,7 +17,10 @@ type ReportOptions = TargetOptions & { readonly json?: boolean };
 
 const CONNECTION_HELP = `
 Put a password in REDIS_URI (redis://user:password@host), because other users of
-this machine can see --uri.`;
+this machine can see --uri and --set in ps.
+
+The flags override --config. Use the key prefix of your service, or the command
+works on other keys. REDIS_LOCK_KEY_PREFIX applies only without --config.`;
 
 const RUN_HELP = `
 The lock is renewed while the command runs. If it is lost, the command is
@@ -125,6 +128,8 @@ function addConnectionOptions(command: Command): void {
         .option('--config <file>', "use the lock in a container's YAML file")
         .option('--lock <name>', 'select one of several locks in that file')
         .option('--uri <uri>', 'redis://host:port/db, or rediss:// for TLS (default: $REDIS_URI, or localhost)')
+        .option('--key-prefix <prefix>', "the service's options.key_prefix (default: $REDIS_LOCK_KEY_PREFIX)")
+        .option('--set <name=value>', 'set a parameter, such as options.topology=cluster (repeatable)', collect)
         .addHelpText('after', CONNECTION_HELP);
 }
 
@@ -137,6 +142,10 @@ function rejectUriAsKey(key = ''): void {
 function formatParserError(message: string): string {
     const line = message.replace('error: ', '').trim().replaceAll('\n', ' ');
     return line.replace(/^(unknown option '(?:--[^=]*=|-[^-])).+'/s, "$1***'");
+}
+
+function collect(value: string, previous: readonly string[] = []): string[] {
+    return [...previous, value];
 }
 
 function parseInteger(value: string): number {

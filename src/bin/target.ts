@@ -6,8 +6,8 @@ import type { LockStore, StoreListener } from '../store/LockStore';
 import { readContainerConfig } from './containerConfig';
 import type { ContainerConfig } from './containerConfig';
 import { UsageError } from './exitCodes';
-
-const DEFAULT_URI = 'redis://localhost:6379';
+import { applyOverrides, hasAddress, readOverrides } from './overrides';
+import type { OverrideOptions } from './overrides';
 
 /** For a store that is open only for a few requests, which report their own failures. */
 export const IGNORE_EVENTS: StoreListener = {
@@ -17,10 +17,9 @@ export const IGNORE_EVENTS: StoreListener = {
 };
 
 /** The options that all commands share. */
-export interface TargetOptions {
+export interface TargetOptions extends OverrideOptions {
     readonly config?: string;
     readonly lock?: string;
-    readonly uri?: string;
 }
 
 /** The Redis deployment that a command works on, in the form that a lock component accepts. */
@@ -30,28 +29,45 @@ export interface Target {
 }
 
 /**
- * Combines `--config`, `--uri` and `REDIS_URI`.
+ * Combines the flags, the file of `--config` and the environment, in that order of precedence.
  *
- * `--uri` always replaces the file's connection. `REDIS_URI` does so only if that connection cannot be resolved: a
- * variable left over in a shell must not redirect the command to a server that the service does not use.
+ * With a file, `REDIS_LOCK_KEY_PREFIX` never applies, and `REDIS_URI` only if the file's connection cannot be resolved.
+ * A variable left over in a shell must not redirect the command to a key or a server that the service does not use.
  */
 export function resolveTarget(options: TargetOptions): Target {
-    const envUri = process.env['REDIS_URI'] || undefined;
-    if (options.config === undefined) {
-        if (options.lock !== undefined) throw new UsageError('--lock requires --config.');
-        const config = ConfigParams.fromTuples('connection.uri', options.uri ?? envUri ?? DEFAULT_URI);
-        return { config, references: new References() };
-    }
+    const overrides = readOverrides(options);
+    const { config, references } =
+        options.config === undefined
+            ? readEnvironment(options, overrides)
+            : readFile(options.config, options, overrides);
+    return { config: applyOverrides(config, overrides), references };
+}
 
-    const container = readContainerConfig(options.config, options.lock);
-    if (options.uri !== undefined) return replaceConnection(container, options.uri);
+function readEnvironment({ lock, uri }: TargetOptions, overrides: ConfigParams): Target {
+    if (lock !== undefined) throw new UsageError('--lock requires --config.');
+    const config = ConfigParams.fromTuples('options.key_prefix', process.env['REDIS_LOCK_KEY_PREFIX'] ?? '');
+    const chosenUri = uri ?? (hasAddress(overrides) ? undefined : environmentUri());
+    if (chosenUri !== undefined) config.put('connection.uri', chosenUri);
+    else if (!hasAddress(overrides)) config.put('connection.host', 'localhost');
+    return { config, references: new References() };
+}
+
+function readFile(path: string, { lock, uri }: TargetOptions, overrides: ConfigParams): Target {
+    const file = readContainerConfig(path, lock);
+    const container = { ...file, unresolved: file.unresolved.filter((name) => !overrides.getKeys().includes(name)) };
+    if (uri !== undefined) return replaceConnection(container, uri);
     const [unresolved] = container.unresolved;
     if (unresolved === undefined) return container;
-    if (envUri !== undefined) return replaceConnection(container, envUri);
+    const fallbackUri = environmentUri();
+    if (fallbackUri !== undefined) return replaceConnection(container, fallbackUri);
     throw new UsageError(
-        `${unresolved} is not declared by an in-memory component in ${options.config}. ` +
+        `${unresolved} is not declared by an in-memory component in ${path}. ` +
             "Supply the connection with REDIS_URI or --uri; the file's options still apply.",
     );
+}
+
+function environmentUri(): string | undefined {
+    return process.env['REDIS_URI'] || undefined;
 }
 
 /** Runs an action with an open lock client, and closes the client afterwards. */

@@ -40,7 +40,9 @@ export class Cli {
         const quoted = ['bash', '-c', launcher, 'bash', ...words].map((word) => `'${word.replaceAll("'", `'\\''`)}'`);
         const commandLine = `exec ${quoted.join(' ')}`;
         const [program = '', ...rest] = terminal ? ['script', '-qec', commandLine, '/dev/null'] : words;
-        this.#process = spawn(program, rest, { env: { ...process.env, REDIS_URI: uri, ...env } });
+        this.#process = spawn(program, rest, {
+            env: { ...process.env, REDIS_URI: uri, REDIS_LOCK_KEY_PREFIX: '', ...env },
+        });
         this.#process.stdout.on('data', (chunk: Buffer) => (this.stdout += chunk.toString()));
         this.#process.stderr.on('data', (chunk: Buffer) => (this.stderr += chunk.toString()));
         this.exited = once(this.#process, 'close').then(([code, signal]) =>

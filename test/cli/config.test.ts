@@ -85,6 +85,22 @@ suite('redis-lock --config', () => {
         assertLists(await runCli(['list', '--config', file, '--uri', uriWithPassword]), 'order');
     });
 
+    test('--key-prefix and --set override the file', async () => {
+        const file = writeConfig(lockComponent(`connection: { uri: "${UNREACHABLE_URI}" }`));
+        const settings = ['--set', `connection.uri=${uriOf(server)}`, '--set', `credential.password=${PASSWORD}`];
+        assertLists(await runCli(['list', '--config', file, '--key-prefix', 'app:or', ...settings]), 'der');
+    });
+
+    test('ignores REDIS_LOCK_KEY_PREFIX even if the file sets no prefix', async () => {
+        const file = writeConfig(`- { descriptor: "a:lock:redis:b:1.0", connection: { uri: "${uriWithPassword}" } }`);
+        assertLists(await runCli(['list', '--config', file], { env: { REDIS_LOCK_KEY_PREFIX: 'app:' } }), 'app:order');
+    });
+
+    test('without a file, run respects the lock of a service that has the prefix in REDIS_LOCK_KEY_PREFIX', async () => {
+        const options = { uri: uriWithPassword, env: { REDIS_LOCK_KEY_PREFIX: 'app:' } };
+        assert.strictEqual((await runCli(['run', 'order', '--try', '--', 'true'], options)).exitCode, 75);
+    });
+
     suite('with several locks in the file', () => {
         const writeTwoLocks = (): string =>
             writeConfig(

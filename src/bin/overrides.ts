@@ -1,0 +1,67 @@
+/* Applies `--set` and `--key-prefix`. No message repeats a value, because it may be a password. */
+import { ConfigParams } from 'pip-services4-components-node';
+import { withConnectionSection } from '../config/connectionConfig';
+import { rejectIgnoredNames } from '../config/parameterNames';
+import { readText } from '../config/settings';
+import { UsageError } from './exitCodes';
+
+export interface OverrideOptions {
+    readonly uri?: string;
+    readonly keyPrefix?: string;
+    /** Each has the form `NAME=VALUE`. */
+    readonly set?: readonly string[];
+}
+
+/** The parameters of the same section that take precedence over a parameter. */
+const SHADOWED_BY = new Map([
+    ...['host', 'ip', 'port'].map((name): [string, string[]] => [name, ['uri', 'discovery_key']]),
+    ['uri', ['discovery_key']],
+    ...['username', 'user', 'password', 'pass'].map((name): [string, string[]] => [name, ['store_key']]),
+]);
+
+/**
+ * Returns the parameters that `--set` and `--key-prefix` give. An empty value unsets a parameter.
+ *
+ * @throws UsageError, or ConfigException `BAD_OPTION` for a name that the lock would ignore
+ */
+export function readOverrides({ set = [], keyPrefix, uri }: OverrideOptions): ConfigParams {
+    const assignments = set.map(parseAssignment);
+    rejectIgnoredNames(assignments.map(([name]) => name));
+    const overrides = withConnectionSection(ConfigParams.fromTuples(...assignments.flat()));
+    const names = overrides.getKeys();
+    if (uri !== undefined && names.includes('connection.uri')) {
+        throw new UsageError('--uri cannot be combined with --set connection.uri.');
+    }
+    if (keyPrefix !== undefined && names.includes('options.key_prefix')) {
+        throw new UsageError('--key-prefix cannot be combined with --set options.key_prefix.');
+    }
+    if (keyPrefix !== undefined) overrides.put('options.key_prefix', keyPrefix);
+    return overrides;
+}
+
+/** Tests whether the overrides say where Redis is, so that no default address is needed. */
+export function hasAddress(overrides: ConfigParams): boolean {
+    return overrides.getKeys().some((name) => /^connections\.|^connection\.(host|ip|uri|discovery_key)$/.test(name));
+}
+
+/** @throws UsageError if an override would have no effect, which would leave the command working on another server */
+export function applyOverrides(base: ConfigParams, overrides: ConfigParams): ConfigParams {
+    const config = withConnectionSection(base);
+    for (const name of overrides.getKeys()) config.put(name, overrides.get(name));
+    for (const name of overrides.getKeys()) {
+        const section = name.slice(0, name.lastIndexOf('.') + 1);
+        const winner = SHADOWED_BY.get(name.slice(section.length))?.find((other) => readText(config, section + other));
+        if (winner === undefined || readText(config, name) === undefined) continue;
+        throw new UsageError(
+            `--set ${name} has no effect beside ${section}${winner}. ` +
+                `Pass the whole connection with --uri, or unset that parameter with --set ${section}${winner}=`,
+        );
+    }
+    return config;
+}
+
+function parseAssignment(assignment: string): [name: string, value: string] {
+    const [, name, value] = /^([\w.-]+)=(.*)$/s.exec(assignment) ?? [];
+    if (name !== undefined && value !== undefined) return [name, value];
+    throw new UsageError('--set expects NAME=VALUE, such as options.topology=cluster.');
+}
