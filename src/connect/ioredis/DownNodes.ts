@@ -1,3 +1,4 @@
+import { outsideCallerContext } from '../../util/asyncContext';
 import { monotonicNow } from '../../util/time';
 import { isClusterDownReply, isReplyError } from '../failures';
 import { clusterAddressOf } from './RedisClient';
@@ -62,7 +63,8 @@ export class DownNodes {
     /** Asks the node of a subscriber for its state in the background, unless it has been asked a moment ago. */
     suspect(subscriber: NodeClient): void {
         const node = this.#nodeOf(subscriber);
-        if (node !== undefined) void this.#investigate(node, false);
+        // A waiting call raises the suspicion, but the outage that may follow belongs to the whole client.
+        if (node !== undefined) void outsideCallerContext(() => this.#investigate(node, false));
     }
 
     /** Whether the node of a subscriber is down or has left the slot map, while another node could take its place. */
