@@ -14,8 +14,8 @@ const OTHER_COLOR = '#2f8fdd';
 
 const PANEL_WIDTH = 450;
 const PANEL_HEIGHT = 180;
-const LABEL_WIDTH = 220;
-const MAX_BAR_LENGTH = 175;
+const LABEL_WIDTH = 235;
+const MAX_BAR_LENGTH = 160;
 const ROW_HEIGHT = 23;
 
 interface Panel {
