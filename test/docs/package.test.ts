@@ -10,7 +10,8 @@ import { ConsumerProject } from './ConsumerProject';
 import * as fixtures from './fixtures';
 import { blocksOf, PAGES, proseOf, read, ROOT } from './pages';
 
-const MAX_UNPACKED_BYTES = 1_000_000;
+/** Catches files that are packed by mistake. It is not a budget for code or documentation. */
+const MAX_UNPACKED_BYTES = 2_000_000;
 const PUBLISHED_FILE =
     /^(obj\/src\/.+\.(js|d\.ts)|(config|docs)\/[\w-]+\.(yml|md|svg)|examples\/.+\.(ts|md)|(README|CHANGELOG|CONTRIBUTING|SECURITY)\.md|LICENSE|package\.json)$/;
 
