@@ -38,7 +38,13 @@ const TRY_TIMEOUT_FACTOR = 1.5;
 /** Between such attempts, a call pauses for a random time up to this, so that one of the rivals gets ahead. */
 const MAX_TRY_DELAY_MS = 50;
 
-export type AcquireResult = LeaseHandle | ContendedKey;
+/** The last refusal of a call that has given up. */
+export interface Contention extends ContendedKey {
+    /** Whether the key has had another holder, or none, since the call first requested it. */
+    readonly hasChangedHands?: boolean;
+}
+
+export type AcquireResult = LeaseHandle | Contention;
 
 interface Failure {
     readonly status: 'failed';
@@ -113,6 +119,8 @@ export class Acquisition implements SessionMember {
     #ticket = NEW_TICKET;
     /** The keys whose wait queue the call has joined. `maxWaiters` no longer applies to them, even if it joins again. */
     #joinedQueues: Set<string> | undefined;
+    /** For each key, the exclusive holder that the call found at first, if any. This only serves to explain a timeout. */
+    #firstHolderIds: Map<string, string | undefined> | undefined;
 
     constructor(session: Session, request: AcquireRequest) {
         this.#session = session;
@@ -187,6 +195,7 @@ export class Acquisition implements SessionMember {
             return DELIVERED;
         }
         const isIncomplete = saysTryAgain(outcome) || (outcome.status !== 'failed' && grant.grantedKeys.length > 0);
+        for (const key of grant.grantedKeys) this.#recordHolder(key, undefined);
         const rollback = grant.rollBack();
         if (outcome.status === 'granted') this.#recordObstacle(failure(lateGrantError(this.#request.keys, grant.ttl)));
         else if (outcome.status !== 'cancelled') this.#recordObstacle(outcome);
@@ -209,6 +218,7 @@ export class Acquisition implements SessionMember {
         const { context, keys, timeout } = this.#request;
         if (obstacle.status === 'contended') {
             if (this.#ticket === NEW_TICKET) this.#ticket = obstacle.ticket;
+            this.#recordHolder(obstacle.key, obstacle.holderId);
         } else if (!isTransientError(obstacle.error)) {
             throw obstacle.error;
         } else if (timeout === Infinity && this.#mayWait && this.#obstacle?.status !== 'failed') {
@@ -217,6 +227,11 @@ export class Acquisition implements SessionMember {
             this.#session.telemetry.log('warn', { context, keys }, message, formatKeys(keys), obstacle.error.message);
         }
         this.#obstacle = obstacle;
+    }
+
+    #recordHolder(key: string, holderId: string | undefined): void {
+        this.#firstHolderIds ??= new Map();
+        if (!this.#firstHolderIds.has(key)) this.#firstHolderIds.set(key, holderId);
     }
 
     // Without waiting
@@ -374,8 +389,13 @@ export class Acquisition implements SessionMember {
     #giveUp(): void {
         const obstacle = this.#obstacle;
         const { address, settings } = this.#session;
-        if (obstacle?.status === 'contended') this.#end()?.resolve(obstacle);
-        else this.#end()?.reject(obstacle?.error ?? noReplyError(address, settings.replicas > 0));
+        if (obstacle?.status === 'contended') {
+            // Holder ids are never reused, so the same id at the start and at the end means one holder throughout.
+            const hasChangedHands = obstacle.holderId !== this.#firstHolderIds?.get(obstacle.key);
+            this.#end()?.resolve({ ...obstacle, hasChangedHands });
+        } else {
+            this.#end()?.reject(obstacle?.error ?? noReplyError(address, settings.replicas > 0));
+        }
     }
 
     #stopWaiting(): void {

@@ -1,33 +1,67 @@
+/*
+ * Explains a timeout. There are two usual causes, with different remedies. Either one holder is slow or stuck, or the
+ * key changes hands but has more callers than it can serve.
+ */
+import type { Contention } from '../acquire/Acquisition';
 import { traceIdOf } from '../context';
 import { formatKeys } from '../errors';
-import type { TimeoutHolder } from '../errors';
 import type { AcquireRequest } from '../lease/AcquireRequest';
-import type { ContendedKey } from '../lease/Grant';
-import { parseHolderId } from '../store/holderId';
 import type { Telemetry } from '../observability/Telemetry';
+import { parseHolderId } from '../store/holderId';
 import { wallClockNow } from '../util/time';
 
-/** Logs who held the lock, because the error does not say so. */
-export function logTimeout(telemetry: Telemetry, request: AcquireRequest, { key, holderId }: ContendedKey): void {
-    const holder = parseHolderId(holderId ?? '');
-    if (holder === undefined) return;
-    const age = Math.max(0, wallClockNow() - holder.requestedAt);
-    const message = 'Timed out waiting for lock %s, held by %s (pid %d), which requested it %d ms ago%s';
-    const trace = holder.traceId === undefined ? '' : ` with trace id ${JSON.stringify(holder.traceId)}`;
-    telemetry.log('info', request, message, formatKeys([key]), holder.host, holder.pid, age, trace);
+const NESTING_HINT =
+    'The holder is this process. If this call is nested inside that lock, pass its lease as the context.';
+
+/**
+ * Returns the sentences that follow "Timed out …" in the error. The toolkit sends that message to HTTP clients, so it
+ * does not identify the holder.
+ *
+ * @param clientIds the ids that the caller's `RedisLock` has used
+ */
+export function explainTimeout(request: AcquireRequest, contention: Contention, clientIds: readonly string[]): string {
+    const description = describeWait(contention);
+    return mayBeNested(request, contention, clientIds) ? `${description} ${NESTING_HINT}` : description;
 }
 
-/** Tells how the holder that caused a timeout is related to the caller, whose RedisLock has used `clientIds`. */
-export function classifyHolder(
-    { context }: AcquireRequest,
-    { holderId }: ContendedKey,
-    clientIds: readonly string[],
-): TimeoutHolder {
-    if (holderId === undefined) return 'unknown';
-    const holder = parseHolderId(holderId);
-    if (holder === undefined) return 'foreign';
-    // Requests of one process contend routinely, so a different trace id rules out a self-deadlock.
+/** Logs who held the lock, because the error does not say so. */
+export function logTimeout(telemetry: Telemetry, request: AcquireRequest, contention: Contention): void {
+    const holder = parseHolderId(contention.holderId ?? '');
+    if (holder === undefined) return;
+    let holderText = `${holder.host} (pid ${holder.pid})`;
+    if (holder.traceId !== undefined) holderText += `, with trace id ${JSON.stringify(holder.traceId)}`;
+    const age = Math.max(0, wallClockNow() - holder.requestedAt);
+    // On a key that changes hands, the age is mostly the holder's own wait, and would suggest a slow holder.
+    const whoHolds = contention.hasChangedHands
+        ? `The latest holder is ${holderText}.`
+        : `The holder is ${holderText}, and requested the lock ${age} ms ago.`;
+    const message = 'Timed out waiting for lock %s. %s %s';
+    telemetry.log('info', request, message, formatKeys([contention.key]), describeWait(contention), whoHolds);
+}
+
+function describeWait(contention: Contention): string {
+    const { waitersAhead } = contention;
+    const holders = describeHolders(contention);
+    if (waitersAhead === undefined) return holders;
+    if (waitersAhead === 0) return `${holders} No other waiter was ahead of this call at the end.`;
+    const waiters = waitersAhead === 1 ? '1 waiter was' : `${waitersAhead} waiters were`;
+    return `${holders} ${waiters} still ahead of this call.`;
+}
+
+function describeHolders({ holderId, hasChangedHands, waitersAhead }: Contention): string {
+    if (holderId === undefined) return 'It is held or awaited by other callers.';
+    // Other libraries can write the same value for every holder, so an unchanged value proves nothing.
+    if (parseHolderId(holderId) === undefined) return 'It is held by a foreign holder.';
+    const hasWaited = waitersAhead !== undefined;
+    if (!hasWaited) return 'It is held by another caller.';
+    return hasChangedHands ? 'It changed hands during the wait.' : 'One holder kept it for the whole wait.';
+}
+
+/** Whether the call may have waited for a lock that its own caller holds. */
+function mayBeNested({ context }: AcquireRequest, contention: Contention, clientIds: readonly string[]): boolean {
+    const holder = parseHolderId(contention.holderId ?? '');
+    if (holder === undefined || contention.hasChangedHands || !clientIds.includes(holder.clientId)) return false;
+    // Requests of one process contend routinely, so a different trace id rules out nesting.
     const traceId = traceIdOf(context);
-    const mayBeSameRequest = traceId === undefined || holder.traceId === undefined || traceId === holder.traceId;
-    return clientIds.includes(holder.clientId) && mayBeSameRequest ? 'maybe-caller' : 'other';
+    return traceId === undefined || holder.traceId === undefined || traceId === holder.traceId;
 }

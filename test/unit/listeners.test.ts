@@ -165,7 +165,10 @@ suite('A plain logger', () => {
         await lock.acquire('request-1', 'key');
         lock.setLogger(logger);
         await assertRejects(lock.acquire('request-2', 'key', { timeout: 0 }), 'LOCK_TIMEOUT');
-        assert.match(lines.join(), /^info \[request-2\] Timed out waiting .* ms ago with trace id "request-1"$/);
+        assert.match(
+            lines.join(),
+            /^info \[request-2\] Timed out waiting .* with trace id "request-1", and requested the lock \d+ ms ago\.$/,
+        );
     });
 
     test('receives an error with its stack, instead of a process warning', async () => {

@@ -129,7 +129,10 @@ suite('Holder details', () => {
         test("reveals neither the holder's host nor its pid", async () => {
             await lock.acquire(null, 'key');
             const error = await assertRejects(observer.acquire(null, 'key', { timeout: 0 }), 'LOCK_TIMEOUT');
-            assert.strictEqual(error.message, 'Timed out after 0 ms waiting for lock "key", held by another caller.');
+            assert.strictEqual(
+                error.message,
+                'Timed out after 0 ms waiting for lock "key". It is held by another caller.',
+            );
             assert.deepEqual(error.details.getAsObject(), { key: 'key' });
         });
 
@@ -140,7 +143,7 @@ suite('Holder details', () => {
             await assertRejects(caller.acquire('request-2', 'key', { timeout: 0 }), 'LOCK_TIMEOUT');
             assert.include(
                 recorder.lines.join('\n'),
-                `info request-2: Timed out waiting for lock "key", held by ${hostname()} (pid ${process.pid})`,
+                `info request-2: Timed out waiting for lock "key". It is held by another caller. The holder is ${hostname()} (pid ${process.pid})`,
             );
         });
 
@@ -165,7 +168,7 @@ suite('Holder details', () => {
         test('names the key that is held, of several that were requested', async () => {
             await lock.acquire(null, 'b');
             const error = await assertRejects(observer.acquire(null, ['a', 'b'], { timeout: 0 }), 'LOCK_TIMEOUT');
-            assert.include(error.message, 'lock "b" (and 1 more key), held by');
+            assert.include(error.message, 'lock "b" (and 1 more key). It is held by');
         });
     });
 });

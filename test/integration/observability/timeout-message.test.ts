@@ -1,0 +1,91 @@
+import { assert } from 'chai';
+import type { Lease, LockKeys, RedisLock } from '../../../src';
+import { FINAL_REPLY_TIMEOUT_MS } from '../../../src/acquire/Acquisition';
+import { MemoryStore } from '../../../src/store/memory/MemoryStore';
+import { assertRejects } from '../../support/assertRejects';
+import { waitForWaiters } from '../../support/lockState';
+import { RedisServer } from '../../support/RedisServer';
+import { realTime, stubTime } from '../../support/stubTime';
+import { openObservedLock, TelemetryRecorder } from '../../support/telemetry';
+
+/** Too long to pass during a test, and unlike the delay of any other timer. */
+const TIMEOUT_MS = 3_600_001;
+
+/** Returns a function that lets the timeout of the next call pass at once. */
+function interceptTimeout(): () => void {
+    let onTimeout: (() => void) | undefined;
+    stubTime({
+        startTimer: (delay, action) => {
+            if (delay === TIMEOUT_MS) onTimeout = action;
+            // The call must get the reply to its last poll, however slow the machine is.
+            return realTime.startTimer(delay === FINAL_REPLY_TIMEOUT_MS ? TIMEOUT_MS : delay, action);
+        },
+    });
+    return () => onTimeout?.();
+}
+
+for (const storeName of ['Redis', 'MemoryStore']) {
+    suite(`The message of LOCK_TIMEOUT on ${storeName}`, () => {
+        let lock: RedisLock;
+        let recorder: TelemetryRecorder;
+
+        setup(async () => {
+            recorder = new TelemetryRecorder();
+            if (storeName === 'Redis') lock = await openObservedLock(recorder, (await RedisServer.start()).settings);
+            else lock = await openObservedLock(recorder, {}, new MemoryStore());
+        });
+
+        async function enqueue(count: number): Promise<Promise<Lease | null>[]> {
+            const waiters = Array.from({ length: count }, () => lock.acquire(null, 'key').catch(() => null));
+            await waitForWaiters(lock, 'key', count);
+            return waiters;
+        }
+
+        /** Starts a call, runs `meanwhile` once it is queued for `key`, and only then lets its timeout pass. */
+        async function timeOut(keys: LockKeys, meanwhile: () => Promise<unknown>): Promise<string> {
+            const { waiters } = await lock.inspect(null, 'key');
+            const fireTimeout = interceptTimeout();
+            const failure = assertRejects(lock.acquire(null, keys, { timeout: TIMEOUT_MS }), 'LOCK_TIMEOUT');
+            await waitForWaiters(lock, 'key', waiters + 1);
+            await meanwhile();
+            fireTimeout();
+            return (await failure).message;
+        }
+
+        test('says that one holder kept the key, counts the waiters ahead, and suggests nesting', async () => {
+            await lock.acquire(null, 'key');
+            void (await enqueue(2));
+            const message = await timeOut('key', async () => undefined);
+            assert.include(message, 'One holder kept it for the whole wait. 2 waiters were still ahead of this call.');
+            assert.include(message, 'nested');
+            assert.match(recorder.lines.join('\n'), /One holder kept it .* requested the lock \d+ ms ago/);
+        });
+
+        test('says that the key changed hands, and suggests neither nesting nor a slow holder', async () => {
+            const holder = await lock.acquire(null, 'key');
+            const [next] = await enqueue(2);
+            const message = await timeOut('key', () => Promise.all([holder.release(), next]));
+            assert.include(message, 'It changed hands during the wait. 1 waiter was still ahead of this call.');
+            assert.notInclude(message, 'nested');
+            assert.match(recorder.lines.join('\n'), /changed hands .* The latest holder is/);
+            assert.notInclude(recorder.lines.join('\n'), 'ms ago');
+        });
+
+        test('says that a key changed hands if a multi-key call had it at first', async () => {
+            const holder = await lock.acquire(null, 'key');
+            const message = await timeOut(['key', 'later key'], async () => {
+                await lock.acquire(null, 'later key');
+                await holder.release();
+                await waitForWaiters(lock, 'later key', 1);
+                await lock.acquire(null, 'key').then((lease) => lease.release());
+            });
+            assert.include(message, '"later key" (and 1 more key). It changed hands during the wait.');
+        });
+
+        test('makes no claim about the holders of a shared lock', async () => {
+            await lock.acquire(null, 'key', { mode: 'shared' });
+            const message = await timeOut('key', async () => undefined);
+            assert.include(message, 'It is held or awaited by other callers. No other waiter was ahead');
+        });
+    });
+}
