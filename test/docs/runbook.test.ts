@@ -5,10 +5,11 @@ import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { openObservedLock, TelemetryRecorder } from '../support/telemetry';
 import { read, ROOT, rowsOf } from './pages';
 
+const OPERATIONS = 'docs/operations.md';
 const RUNBOOK = 'docs/runbook.md';
 
-function tableOf(header: string): string[][] {
-    const rows = rowsOf(RUNBOOK, header).map((cells) => cells.map((cell) => cell.replaceAll('`', '')));
+function tableOf(page: string, header: string): string[][] {
+    const rows = rowsOf(page, header).map((cells) => cells.map((cell) => cell.replaceAll('`', '')));
     assert.isNotEmpty(rows);
     return rows;
 }
@@ -21,19 +22,23 @@ function exportedSeries(name: string, type: string): string {
     return name.replaceAll('.', '_') + suffix;
 }
 
-suite('The runbook', () => {
+function definedAlerts(): string[] {
+    return read('config/alerts.yml').match(/(?<=alert: )\w+/g) ?? [];
+}
+
+suite('The operations page', () => {
     test('lists exactly the metrics that the lock emits, with their types and Prometheus series', async () => {
         const recorder = new TelemetryRecorder();
         const lock = await openObservedLock(recorder, {}, new MemoryStore());
         await lock.withLock(null, 'key', () => undefined);
         assert.sameDeepMembers(
-            tableOf('Metric').map((cells) => cells.slice(0, 3)),
+            tableOf(OPERATIONS, 'Metric').map((cells) => cells.slice(0, 3)),
             [...recorder.metricTypes].map(([name, type]) => [name, type, exportedSeries(name, type)]),
         );
     });
 
-    test('alerts only on series from its metrics table', () => {
-        const documented = tableOf('Metric').flatMap(([, , series = '']) =>
+    test('alerts only on series from its metrics tables', () => {
+        const documented = tableOf(OPERATIONS, 'Metric').flatMap(([, , series = '']) =>
             ['count', 'min', 'max', 'average'].map((suffix) => series.replace(/\{.*/, '').replace('*', suffix)),
         );
         // open-telemetry.test.ts checks the names that only OpenTelemetry exports.
@@ -42,15 +47,23 @@ suite('The runbook', () => {
         assert.includeMembers(documented, queried);
     });
 
+    test('lists exactly the alerts that exist', () => {
+        const listed = tableOf(OPERATIONS, 'Alert').map(([name]) => name);
+        assert.sameMembers(listed, definedAlerts());
+    });
+});
+
+suite('The runbook', () => {
     test('names only alerts that exist', () => {
         const named = read(RUNBOOK).match(/(?<=`)RedisLock\w+/g) ?? assert.fail('The runbook names no alerts.');
-        assert.includeMembers(read('config/alerts.yml').match(/(?<=alert: )\w+/g) ?? [], named);
+        assert.includeMembers(definedAlerts(), named);
     });
 
     test('quotes only log messages that exist in the source', () => {
         const files = readdirSync(join(ROOT, 'src'), { recursive: true, encoding: 'utf8' });
         const sources = files.filter((file) => file.endsWith('.ts')).map((file) => read(`src/${file}`));
         const formats = sources.join().replaceAll(/%[sd]/g, '…');
-        for (const [message = ''] of tableOf('Message')) assert.isTrue(formats.includes(`'${message}`), message);
+        for (const [message = ''] of tableOf(RUNBOOK, 'Message'))
+            assert.isTrue(formats.includes(`'${message}`), message);
     });
 });
