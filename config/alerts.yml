@@ -1,15 +1,21 @@
-# Prometheus alerting rules for the lock. List this file under `rule_files`. docs/runbook.md explains the alerts.
+# Prometheus alerting rules for the lock. List this file under `rule_files`, and adjust the thresholds to the normal
+# load of your service. docs/operations.md#alerts lists the alerts, and docs/runbook.md says what to do about them.
 #
-# They work with the toolkit's exporter and with OpenTelemetry, whose exporters may append `_total` or a unit to a name.
-# They assume a scrape interval of at most 30 s, and that the replicas of one service share their `job` and `source`
-# labels. Adjust the thresholds to the service's normal load.
+# The rules assume that Prometheus scrapes at least every 30 s, and that all instances of one service have the same
+# `job` and `source` labels.
+#
+# The rules work with both the toolkit's exporter and OpenTelemetry. An OpenTelemetry exporter may append `_total` or a
+# unit to the name of a metric, which is why some rules match names with a regular expression.
 groups:
     - name: redis-lock
       rules:
-          # The toolkit's exporter has no sum. Rounding keeps floating-point error from looking like a counter reset.
+          # The total time spent on acquiring locks. The toolkit's exporter publishes only an average and a count, so
+          # this rule multiplies them. Without rounding, floating-point error could make the total fall slightly, and
+          # Prometheus would take that for a counter reset.
           - record: redis_lock:acquire_time_ms:total
             expr: round(exec_time_average{service="redis_lock"} * exec_time_count{service="redis_lock"})
 
+          # The calls per second that ask for a lock, for each service.
           - record: redis_lock:acquire_calls:rate2m
             expr: >
                 sum by (job, source) (rate(exec_count{service="redis_lock"}[2m])
@@ -22,9 +28,10 @@ groups:
             annotations:
                 summary: '{{ $value }} lock clients cannot reach Redis.'
 
-          # Every election needs one leader. If several services campaign for one key, aggregate across them instead.
-          # It assumes that all replicas campaign for the same keys, without `permits`.
-          # Keep `for` above the TTL plus the grace period.
+          # Fires if a service has fewer leaders than elections. The rule assumes that all instances of the service
+          # campaign for the same keys, and do not use `permits`. If several services campaign for one key, change the
+          # rule to aggregate across those services.
+          # Keep `for` above the TTL plus the grace period, because replacing a leader can take that long.
           - alert: RedisLockNoLeader
             expr: max by (job, source) (redis_lock_election_active) > sum by (job, source) (redis_lock_election_leading)
             for: 2m
@@ -32,7 +39,8 @@ groups:
             annotations:
                 summary: An election has no leader.
 
-          # Short terms that keep failing hide from RedisLockNoLeader.
+          # If the leader callback keeps throwing, the processes take turns at leading briefly. RedisLockNoLeader can
+          # miss that, because it resets whenever it sees a leader.
           - alert: RedisLockLeaderFailing
             expr: sum by (job, source) (rate({__name__=~"redis_lock_election_failed_terms(_total)?"}[2m])) > 0
             for: 3m
@@ -44,7 +52,7 @@ groups:
             expr: redis_lock_election_overdue > 0
             labels: { severity: critical }
             annotations:
-                summary: A leader callback has outlasted its term, so this process no longer campaigns. Restart it.
+                summary: A leader callback is still running one TTL after its leadership ended. Restart this process.
 
           - alert: RedisLockHeldTooLong
             expr: max by (job, source) ({__name__=~"redis_lock_lease_oldest_age(_milliseconds)?"}) / 1000 > 300
@@ -52,7 +60,8 @@ groups:
             annotations:
                 summary: 'A lock has been held for {{ $value | humanizeDuration }}. Look for a stuck holder.'
 
-          # A busy lock or semaphore refuses some calls by design, so this alert and the next look at their share.
+          # A busy lock or semaphore turns some calls away by design. This alert and the next one therefore fire only
+          # if that happens to more than 5% of all calls.
           - alert: RedisLockTimeouts
             expr: >
                 sum by (job, source) (rate({__name__=~"redis_lock_acquire_timeout(_total)?"}[2m]))
@@ -69,7 +78,7 @@ groups:
             for: 5m
             labels: { severity: warning }
             annotations:
-                summary: maxWaiters refuses more than 5% of the calls. Look for a hot key or a stuck holder.
+                summary: More than 5% of the calls find the queue full (maxWaiters). Look for a hot key or a stuck holder.
 
           - alert: RedisLockAborts
             expr: >
@@ -90,7 +99,7 @@ groups:
             annotations:
                 summary: Acquiring a lock takes more than 500 ms on average.
 
-          # The followers in an election wait too, and do not count.
+          # Candidates that are not the leader also wait for a lock. That is normal, so the rule subtracts them.
           - alert: RedisLockQueue
             expr: >
                 sum by (job, source)
@@ -100,6 +109,7 @@ groups:
             annotations:
                 summary: '{{ $value }} calls are waiting for locks.'
 
+          # The error counters include timeouts. Those have their own alert, so the rule subtracts them.
           - alert: RedisLockErrors
             expr: >
                 sum by (job, source) (rate(exec_errors{service="redis_lock"}[1m])
@@ -120,4 +130,4 @@ groups:
             expr: sum by (job, source) (increase({__name__=~"redis_lock_lease_lost(_total)?"}[5m])) > 0
             labels: { severity: critical }
             annotations:
-                summary: A lock was lost before its holder released it.
+                summary: A lock was lost before its holder released it, so two callers may have worked at once.

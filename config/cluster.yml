@@ -1,7 +1,7 @@
 ---
-# A lock on Redis Cluster
+# A lock on Redis Cluster.
 - descriptor: "pip-services:lock:redis:default:1.0"
-  # Seed nodes. The other nodes are discovered through them
+  # List one or more nodes. The client discovers the other nodes through them.
   connections:
     - uri: redis://localhost:7000
     - uri: redis://localhost:7001

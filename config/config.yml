@@ -4,20 +4,20 @@
 - descriptor: "pip-services:logger:console:default:1.0"
   level: {{LOG_LEVEL}}{{#unless LOG_LEVEL}}info{{/unless}}
 
-# Resolves the lock's discovery_key. The toolkit's MemoryDiscovery ignores these entries unless it is
-# subclassed: see examples/inventory-service/ConfigurableDiscovery.ts.
+# The lock looks up its discovery_key here. The toolkit's MemoryDiscovery ignores entries in a YAML file, so the
+# example uses a subclass that reads them: examples/inventory-service/ConfigurableDiscovery.ts.
 - descriptor: "pip-services:discovery:memory:default:1.0"
   redis:
     host: {{REDIS_SERVICE_HOST}}{{#unless REDIS_SERVICE_HOST}}localhost{{/unless}}
     port: {{REDIS_SERVICE_PORT}}{{#unless REDIS_SERVICE_PORT}}6379{{/unless}}
 
-# Resolves the lock's store_key. This store truncates a password at the first semicolon.
+# The lock looks up its store_key here. Do not use a password with a semicolon, because this store cuts it off there.
 - descriptor: "pip-services:credential-store:memory:default:1.0"
   redis:
     username: "{{{REDIS_USER}}}"
     password: "{{{REDIS_PASS}}}"
 
-# Listed above the lock, so that requests in flight finish before the lock client closes.
+# Keep the endpoint above the lock, so that running requests finish before the lock client closes.
 - descriptor: "inventory:endpoint:http:default:1.0"
   connection:
     host: {{HTTP_HOST}}{{#unless HTTP_HOST}}127.0.0.1{{/unless}}
@@ -29,7 +29,7 @@
   options:
     lock_ttl: {{LOCK_TTL}}{{#unless LOCK_TTL}}30000{{/unless}}
 
-# LOCK_KIND=null swaps in the toolkit's no-op lock, which is how `npm start` shows the race.
+# LOCK_KIND=null selects the toolkit's lock that does nothing. `npm start` uses it to show what goes wrong without a lock.
 - descriptor: "pip-services:lock:{{LOCK_KIND}}{{#unless LOCK_KIND}}redis{{/unless}}:default:1.0"
   connection:
     discovery_key: redis

@@ -1,7 +1,8 @@
 ---
-# A lock on three independent servers (Redlock). A grant needs a majority of them
+# A lock on three independent servers (Redlock). A caller holds the lock once a majority of them has granted it.
+# Servers that have just started grant no locks for 30 s. See docs/guarantees.md#redlock.
 - descriptor: "pip-services:lock:redis:default:1.0"
-  # Every process must list the same servers in the same order
+  # Every process must list the same servers in the same order.
   connections:
     - uri: redis://localhost:6379
     - uri: redis://localhost:6380

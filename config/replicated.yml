@@ -1,13 +1,14 @@
 ---
-# A lock that keeps mutual exclusion through one restart or failover. Every process must use the same options
+# A lock that admits no second holder when Redis restarts or fails over once. Every process must use the same options.
+# docs/guarantees.md#restart-and-failover gives the conditions and the costs.
 - descriptor: "pip-services:lock:redis:default:1.0"
-  # An address that always leads to the primary. The same options work with Sentinel and Cluster
+  # This address must always lead to the primary. The options below also work with Sentinel and Cluster.
   connection:
     uri: redis://primary.example.com:6379
   options:
     ttl: 30000
-    # A restarted server grants no locks for this long. It is also the longest TTL that a call may request
+    # A restarted server grants no locks for this long. No call may ask for a longer TTL than this.
     grace_period: 30000
-    # The number of replicas that each primary has. Locking stops while one of them is down,
-    # except on a newly promoted primary
+    # The number of replicas that each primary has. While one of them is down, no lock can be acquired or renewed.
+    # The exception is a replica that has just been promoted, which can usually grant locks alone.
     replicas: 1

@@ -1,5 +1,5 @@
 ---
-# A lock with TLS and a dedicated ACL user
+# A lock with TLS and its own ACL user. docs/configuration.md#acl-permissions shows how to create the user.
 - descriptor: "pip-services:lock:redis:default:1.0"
   connection:
     host: redis.example.com
