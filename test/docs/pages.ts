@@ -11,7 +11,6 @@ export const PAGES: readonly string[] = [
     'CONTRIBUTING.md',
     'CHANGELOG.md',
     'SECURITY.md',
-    'examples/README.md',
     ...GUIDES.map((name) => `docs/${name}`),
 ];
 
