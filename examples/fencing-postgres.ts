@@ -9,7 +9,7 @@ import type { Lease } from 'pip-services4-redis-lock-node';
 
 const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
 
-/** Writes unless the row has seen a newer token. The comparison allows one holder to write several times. */
+/** Writes unless the row has a newer token. An equal token is accepted, so that one holder can write several times. */
 async function setStatus(db: PGlite, lease: Lease, status: string): Promise<void> {
     const { affectedRows } = await db.query(
         'UPDATE orders SET status = $1, fencing_token = $2 WHERE id = 42 AND fencing_token <= $2',
@@ -30,7 +30,7 @@ async function main(): Promise<void> {
     const stale = await lock.acquire(null, 'order:42', { ttl: 1000, autoRenew: false });
     await lock.withLock(null, 'order:42', (lease) => setStatus(db, lease, 'shipped'));
 
-    // The first holder resumes and writes, unaware that it has lost the lock.
+    // The first holder continues after its pause and writes, unaware that it has lost the lock.
     await setStatus(db, stale, 'cancelled');
 
     const { rows } = await db.query<{ status: string }>('SELECT status FROM orders WHERE id = 42');

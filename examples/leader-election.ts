@@ -32,7 +32,7 @@ class Scheduler extends EventEmitter implements IReferenceable, IOpenable {
         this.#election = this.#lock?.campaign(context, 'scheduler', async ({ signal }) => {
             console.log(`${this.name} is the leader`);
             try {
-                // The signal aborts when the term ends, whether the leader resigns or loses the lock.
+                // The signal aborts when this replica resigns or loses the lock.
                 while (!signal.aborted) {
                     await this.#runJob();
                     await sleep(JOB_INTERVAL_MS, undefined, { signal });
@@ -68,7 +68,8 @@ async function main(): Promise<void> {
     await once(first, 'job');
     await second.open(context);
 
-    // The leader shuts down in the middle of a job. The follower takes over after it, without waiting for the TTL.
+    // The leader shuts down in the middle of a job. The follower takes over as soon as that job has finished, and does
+    // not have to wait for the lock to expire.
     await Promise.all([first.close(context), once(second, 'job')]);
 
     await second.close(context);

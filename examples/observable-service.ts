@@ -1,11 +1,11 @@
 /**
- * A complete service outside the toolkit, with a transfer, a scheduled job, a leader, both probes, logs and
- * OpenTelemetry. It calls the lock directly, and its only helpers are for HTTP.
+ * A complete service outside the toolkit. It has a transfer between two accounts, a scheduled job, an elected leader,
+ * readiness and liveness probes, logs and OpenTelemetry.
  *
  *     curl -X POST localhost:8080/transfers/7/9    moves money from account 7 to account 9, and prints the spans
- *     curl localhost:8080/ready                    503 while no lock can be granted
- *     curl localhost:8080/live                     503 only if the election needs a restart, and never in an outage
- *     curl localhost:8080/metrics                  the series that config/alerts.yml uses
+ *     curl localhost:8080/ready                    answers 503 while Redis cannot grant a lock
+ *     curl localhost:8080/live                     answers 503 if the election is stuck, but not for a Redis outage
+ *     curl localhost:8080/metrics                  prints the metrics that config/alerts.yml uses
  */
 import { once } from 'node:events';
 import { createServer } from 'node:http';
@@ -22,7 +22,7 @@ import { openTelemetry } from 'pip-services4-redis-lock-node/opentelemetry';
 
 const REPORT_INTERVAL_MS = Number(process.env['REPORT_INTERVAL_MS'] ?? 60_000);
 
-// Any setup of the SDK will do, such as NodeSDK with an OTLP exporter.
+// Any setup of the OpenTelemetry SDK will do, such as NodeSDK with an OTLP exporter.
 const prometheus = new PrometheusExporter({ preventServerStart: true });
 const spanProcessors = [new SimpleSpanProcessor(new ConsoleSpanExporter())];
 metrics.setGlobalMeterProvider(new MeterProvider({ readers: [prometheus] }));
@@ -44,7 +44,7 @@ const election = lock.campaign(null, 'outbox', async ({ signal }) => {
 async function transfer(from: string, to: string, clientLeft: AbortSignal): Promise<void> {
     const keys = [`account:${from}`, `account:${to}`];
     await trace.getTracer('bank').startActiveSpan('transfer', async (span) => {
-        // With the trace id as the context, the lock's log and `redis-lock list` lead to the trace.
+        // The trace id is the lock's context, so it appears in the lock's log messages and in `redis-lock list`.
         const { traceId } = span.spanContext();
         try {
             await lock.withLock(traceId, keys, { timeout: 2000, signal: clientLeft }, async ({ signal }) => {
@@ -59,7 +59,8 @@ async function transfer(from: string, to: string, clientLeft: AbortSignal): Prom
 
 /** The scheduled job: every replica tries at the start of each interval, and one of them sends the report. */
 async function sendReports(shutdown: AbortSignal): Promise<void> {
-    // The timeout outlasts a short outage. Together with the clock skew, it must stay well below minHoldTime.
+    // The timeout lets the job survive a short outage. The timeout plus the clock skew between replicas must stay well
+    // below minHoldTime, or a replica that is still waiting gets the lock and sends the report again.
     const options = { minHoldTime: REPORT_INTERVAL_MS / 2, timeout: REPORT_INTERVAL_MS / 6, signal: shutdown };
     while (!shutdown.aborted) {
         try {
@@ -96,7 +97,7 @@ function statusOf(error: unknown): number {
 }
 
 const server = createServer((request, response) => {
-    // Otherwise a busy keep-alive connection would keep the server from closing.
+    // During shutdown, each response closes its connection. A busy keep-alive connection would keep the server open.
     const respond = (status: number): void =>
         void response.writeHead(status, server.listening ? {} : { connection: 'close' }).end();
     if (request.url === '/metrics') prometheus.getMetricsRequestHandler(request, response);

@@ -20,7 +20,7 @@ async function handleRequest(lock: RedisLock, queue: Job[]): Promise<void> {
 }
 
 async function processJob(lock: RedisLock, job: Job): Promise<void> {
-    // A grant can be resumed only once, so a job that is delivered twice runs once.
+    // Each acquisition can be resumed only once, so a job that is delivered twice runs once.
     const lease = await lock.resume(null, job.key, job.owner);
     if (lease === null) {
         console.log('Worker: job dropped, because its lock has expired or was already resumed');

@@ -3,11 +3,11 @@ import { RedisLock } from 'pip-services4-redis-lock-node';
 
 const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
 
-/** Longer than the clock skew between hosts, and shorter than the interval between runs. */
+/** Must be longer than the clock skew between hosts, and shorter than the interval between runs. */
 const MIN_HOLD_TIME_MS = 30_000;
 
 async function onSchedule(lock: RedisLock, host: string): Promise<void> {
-    // An outage throws, so the job is never skipped silently. Add a `timeout` to outlast a short outage.
+    // An outage throws, so the job is never skipped silently. Add a `timeout` to wait out a short outage.
     const { acquired } = await lock.tryWithLock(null, 'nightly-report', { minHoldTime: MIN_HOLD_TIME_MS }, () => {
         console.log(`${host} runs the report`);
     });

@@ -5,7 +5,7 @@ import { Warehouse } from './Warehouse';
 
 export interface DeploymentOptions {
     readonly replicas: number;
-    /** `null` is the toolkit's no-op lock. */
+    /** Which lock the replicas use. `'null'` selects the toolkit's `NullLock`, which excludes nobody. */
     readonly lockKind: 'redis' | 'null';
     readonly lockTtl: number;
 }

@@ -42,7 +42,7 @@ export class InventoryService implements IConfigurable, IReferenceable {
         const key = `stock:${sku}`;
         await this.#lock.acquireLock(context, key, this.#lockTtl, LOCK_TIMEOUT_MS);
         try {
-            // acquireLock does not renew the lock, so give up well before it expires.
+            // acquireLock does not renew the lock, so cancel the work well before the lock expires.
             const signal = AbortSignal.timeout(Math.floor(this.#lockTtl / 2));
             const stock = await this.#warehouse.getStock(context, sku, signal);
             if (stock <= 0) {
