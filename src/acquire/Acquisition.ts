@@ -21,7 +21,7 @@ import type { LockStore } from '../store/LockStore';
 import { MAX_TIMER_DELAY_MS, monotonicNow, startTimer, stopTimer, timeUntil, waitAtMost } from '../util/time';
 import { MultiKeyPolicy, NO_LIMITS } from './MultiKeyPolicy';
 import type { WaitLimits } from './MultiKeyPolicy';
-import { isAdmitted } from './reentrancy';
+import { acceptsCall } from './reentrancy';
 
 /** For how long a call waits for its client's subscription. If that server is slow, the call polls without it. */
 const MAX_SUBSCRIBE_WAIT_MS = 1000;
@@ -33,10 +33,10 @@ export const FINAL_REPLY_TIMEOUT_MS = 200;
  * For how long a call with a timeout of 0 repeats incomplete attempts, as a multiple of `options.command_timeout`. A
  * rival keeps its keys or votes until it has all its replies, and waits for a reply for up to 1.25 times that timeout.
  */
-const TRY_TIMEOUT_FACTOR = 1.5;
+const REPEAT_TIMEOUT_FACTOR = 1.5;
 
 /** Between such attempts, a call pauses for a random time up to this, so that one of the rivals gets ahead. */
-const MAX_TRY_DELAY_MS = 50;
+const MAX_REPEAT_DELAY_MS = 50;
 
 /** The last refusal of a call that has given up. */
 export interface Contention extends ContendedKey {
@@ -146,7 +146,7 @@ export class Acquisition implements SessionMember {
     }
 
     onClosing(): void {
-        if (!isAdmitted(this.#session, this.#request.context)) this.#end()?.reject(closedError());
+        if (!acceptsCall(this.#session, this.#request.context)) this.#end()?.reject(closedError());
     }
 
     get #onlyKey(): string {
@@ -266,7 +266,7 @@ export class Acquisition implements SessionMember {
      * Such an attempt cannot have made a rival give up, so the last of the rivals wins.
      */
     async #repeatWithoutWaiting(firstAttempt: IncompleteAttempt): Promise<AttemptResult> {
-        const until = monotonicNow() + TRY_TIMEOUT_FACTOR * this.#session.settings.command_timeout;
+        const until = monotonicNow() + REPEAT_TIMEOUT_FACTOR * this.#session.settings.command_timeout;
         let previous = firstAttempt;
         for (;;) {
             // Until it is rolled back, the previous attempt can be in the way of a rival, or of the next attempt.
@@ -280,7 +280,7 @@ export class Acquisition implements SessionMember {
             );
             if (result.status !== 'incomplete' || this.#obstacle?.status === 'failed' || isLastAttempt) return result;
             previous = result;
-            await this.#waiter.sleep(Math.random() * MAX_TRY_DELAY_MS);
+            await this.#waiter.sleep(Math.random() * MAX_REPEAT_DELAY_MS);
         }
     }
 
@@ -325,7 +325,7 @@ export class Acquisition implements SessionMember {
                 // The key may have become free without a notification, so the end of the wait is followed by a last poll.
                 const isLastPoll = !this.#mayWait || monotonicNow() >= limits.until;
                 const outcome = await this.#requestKey(grant, key, this.#ticket).catch(failure);
-                this.#waiter.endTurn(outcome.status === 'granted' || outcome.status === 'contended');
+                this.#waiter.endRetry(outcome.status === 'granted' || outcome.status === 'contended');
                 if (outcome.status === 'granted' || outcome.status === 'cancelled') return outcome;
                 if (outcome.status === 'contended') {
                     if (outcome.nextStep === 'give-up') this.#mayWait = false;
@@ -359,7 +359,7 @@ export class Acquisition implements SessionMember {
     /** Sleeps until the next request is due, a notification arrives, or the wait is over. */
     async #sleepAfter(obstacle: Obstacle, until: number): Promise<void> {
         if (!this.#mayWait) return;
-        if (obstacle.status === 'failed') return this.#waiter.awaitTurn(outageOf(obstacle.error));
+        if (obstacle.status === 'failed') return this.#waiter.sleepUntilRetry(outageOf(obstacle.error));
         const wasNotified = await this.#waiter.sleep(Math.min(obstacle.retryIn, timeUntil(until)));
         if (!wasNotified) this.#session.store?.checkSubscription();
     }

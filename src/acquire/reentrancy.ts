@@ -26,7 +26,7 @@ const MULTI_KEY_TTL_FRACTION = 0.9;
 const extensionsInFlight = new WeakMap<Grant, { readonly ttl: number; readonly done: Promise<boolean> }>();
 
 /** While a session drains, it admits only calls from inside a held lock, so that critical sections can finish. */
-export function isAdmitted({ status, contextKey }: Session, context: LockContext): boolean {
+export function acceptsCall({ status, contextKey }: Session, context: LockContext): boolean {
     if (status !== 'draining') return status !== 'closed';
     return findInContext(context, contextKey, ({ grant }) => grant.isHeld()) !== undefined;
 }

@@ -6,7 +6,7 @@ import type { Contended, LockStore } from '../store/LockStore';
 import type { AcquireRequest } from '../lease/AcquireRequest';
 import type { AcquireResult } from './Acquisition';
 import { Grant } from '../lease/Grant';
-import { isAdmitted } from './reentrancy';
+import { acceptsCall } from './reentrancy';
 
 const NOT_TRANSFERRED: Contended = {
     status: 'contended',
@@ -46,7 +46,7 @@ export async function resume(session: Session, store: LockStore, request: Acquir
 
 function throwIfCancelled(session: Session, request: AcquireRequest): void {
     if (request.signal?.aborted) throw abortedError(request.keys);
-    if (!isAdmitted(session, request.context)) throw closedError();
+    if (!acceptsCall(session, request.context)) throw closedError();
 }
 
 function isResumable(holderId: string, owner: string | undefined): boolean {
