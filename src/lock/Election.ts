@@ -1,24 +1,35 @@
 import type { Lease } from '../lease/Lease';
 
-/** Stops what an {@link ElectedCallback} started. The lock stays held until it, or its promise, has finished. */
+/**
+ * Stops the work that an {@link ElectedCallback} has started. It runs at the end of the leadership, and may be async.
+ * The leader does not release its lock until the cleanup has finished.
+ */
 export type Cleanup = () => unknown;
 
 /**
- * Runs each time the candidate becomes the leader. The term continues after it returns, so it can either start
- * something and return a {@link Cleanup}, or run until `lease.signal` aborts. Work that neither of them awaits can
- * outlast the term, and overlap with the next leader.
+ * Runs each time the candidate becomes the leader. One uninterrupted period of leadership is called a term, and
+ * `lease.signal` aborts when the term ends. Returning from the callback does not end the term.
  *
- * To run several loops, return `Promise.all([...loops])`. A callback that returns any other object during its term, such
- * as a timer, ends the election with `BAD_ARGUMENT`. So does an Observable or a generator, from the callback or its
- * cleanup, because its work would never start.
+ * Write the callback in one of two ways:
  *
- * The candidate waits for both, however long they take, and meanwhile renews a lock that it still has. One TTL after
- * the end of the term, it logs an error, and {@link Election.isHealthy} becomes false.
+ * - Keep working until `lease.signal` aborts. To run several loops, return `Promise.all([...loops])`.
+ * - Start the work, and return a {@link Cleanup} function that stops it.
+ *
+ * Await all work in the callback or in its cleanup. Work that is not awaited can outlast the term, and overlap with the
+ * next leader.
+ *
+ * If the callback returns any other object during its term, such as a timer, the election ends with `BAD_ARGUMENT`. The
+ * same happens if the callback or its cleanup returns an Observable or a generator, whose work would never start.
+ *
+ * After the term, the candidate waits for the callback and the cleanup, however long they take. If it still has the
+ * lock, it keeps renewing it meanwhile. If they are still running one TTL after the term has ended, the candidate logs
+ * an error, and {@link Election.isHealthy} becomes false.
  */
 export type ElectedCallback = (lease: Lease) => void | Cleanup | Promise<void | Cleanup | readonly unknown[]>;
 
 /**
- * A running candidacy, as returned by `campaign`. It is not a promise, so a component can create it in `open`.
+ * One candidate's part in a leader election, as returned by `campaign`. It is not a promise, so a component can start
+ * campaigning in its `open` without waiting to become the leader.
  *
  * @example
  * ```ts
@@ -46,15 +57,15 @@ export interface Election {
      *
      * It is false in two cases:
      *
-     * - The callback or its cleanup is still running one TTL after its term has ended. The property becomes true again
-     *   if they finish.
+     * - The callback or its cleanup is still running one TTL after the leadership has ended. The property becomes true
+     *   again when they finish.
      * - The election has failed permanently, so that {@link Election.done} rejects.
      */
     readonly isHealthy: boolean;
 
     /**
-     * Resolves when the candidacy has ended: by `resign`, the `signal` option, closing the component, or the callback
-     * releasing its lease. It does not have to be awaited.
+     * Resolves when the candidate has stopped campaigning. That happens when you call `resign`, abort the `signal`
+     * option, close the component, or release the lease in the callback. You do not have to await this promise.
      *
      * It stays pending during an outage, and while Redis refuses the candidate, for example for a wrong password or a
      * missing permission. The candidate logs the cause and keeps retrying.
@@ -68,7 +79,7 @@ export interface Election {
      * Ends the candidacy. A leader's `lease.signal` aborts, and the lock is released once the callback and its cleanup
      * have finished. Resolves after that, and never rejects.
      *
-     * Awaiting it inside the callback would therefore deadlock. Use `lease.release()` there instead.
+     * Do not await `resign` inside the callback, because each would wait for the other. Use `lease.release()` there.
      *
      * It is bound to its election, so it can be passed on, as in `process.once('SIGTERM', election.resign)`.
      */

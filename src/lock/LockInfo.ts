@@ -7,12 +7,16 @@ export interface LockInfo {
     readonly holders: readonly (LockHolder | ForeignHolder)[];
 
     /**
-     * Milliseconds until the lock expires unless it is renewed: 0 if the key is free, `Infinity` if a foreign value has
-     * no expiry. An auto-renewed lock can stay held indefinitely, however small this is.
+     * Milliseconds until the lock expires unless it is renewed. It is 0 if the key is free, and `Infinity` if another
+     * program has written the key without an expiry. A small value does not mean that the key will soon be free,
+     * because the holder may renew its lock.
      */
     readonly expiresIn: number;
 
-    /** The length of the wait queue, across all processes. A waiter to which the lock is being handed is a holder. */
+    /**
+     * The length of the wait queue, across all processes. Once Redis has set the lock aside for a waiter, that waiter
+     * is listed in `holders` instead, even if its call has not returned yet.
+     */
     readonly waiters: number;
 
     /** The first 10 waiters at most, in the order in which they will be served. */
@@ -47,13 +51,19 @@ export interface LockHolder {
     /** When the lock was requested, by the holder's clock. */
     readonly requestedAt: Date;
 
-    /** When the lock was granted: by the server's clock if the holder had to wait, and otherwise `requestedAt`. */
+    /**
+     * When the lock was granted. If the holder had to wait, this is the server's time. Otherwise it equals
+     * `requestedAt`.
+     */
     readonly acquiredAt: Date;
 }
 
 /**
- * A value that this package did not write: another library's lock, or application data. It is never revealed. Among the
- * holders of a shared lock or semaphore, it is an entry that this version cannot read, and it takes one permit.
+ * Stands for a value that this package did not write: another library's lock, or application data. The value itself is
+ * never returned.
+ *
+ * A foreign holder can also appear among the holders of a shared lock or semaphore. There it is an entry that this
+ * version of the package cannot read, and it takes one permit.
  */
 export interface ForeignHolder {
     readonly foreign: true;

@@ -7,7 +7,7 @@ import { forcedRelease } from '../store/LockStore';
 import type { LockStore } from '../store/LockStore';
 import type { ForeignHolder, HolderSelector, LockHolder, LockInfo, LockWaiter } from './LockInfo';
 
-/** Unbounded, a large listing would block the event loop and delay the client's own renewals. */
+/** How many keys `list` inspects at once. Without a limit, it could block the event loop and delay renewals. */
 const INSPECT_BATCH_SIZE = 1000;
 
 const SELECTOR_NAMES = ['holderId', 'owner', 'foreignValue'];
@@ -35,13 +35,14 @@ export async function listLocks(store: LockStore, pattern: string): Promise<Lock
 export async function forceRelease(store: LockStore, key: string, holder: HolderSelector): Promise<boolean> {
     const [name, value] = readSelector(holder);
     const { holderIds } = await store.inspect(key);
-    // The store compares exact values itself: `inspect` truncates a foreign one, and omits a Redlock minority.
+    // A holder id or a foreign value goes straight to the store, without a search in `holderIds`. That list truncates a
+    // foreign value, and omits a holder that has only a minority of the Redlock nodes.
     const values = name === 'owner' ? holderIds.filter((id) => parseHolderId(id)?.owner === value) : [value];
     const releases = await Promise.all(values.map((holderId) => store.release(forcedRelease(key, holderId))));
     return releases.includes(true) && holderIds.length > 0;
 }
 
-/** The value is not repeated in an error, because it unlocks a key. */
+/** Validates the selector. An error never quotes the value, because anyone who knows it can release the lock. */
 function readSelector(holder: HolderSelector): [name: string, value: string] {
     const entries: [string, unknown][] = typeof holder === 'object' && holder !== null ? Object.entries(holder) : [];
     const [name = '', value] = entries[0] ?? [];

@@ -12,9 +12,11 @@ type Source =
     | { readonly kind: 'store'; readonly store: MemoryStore };
 
 /**
- * No message repeats an argument, because a URI or a configuration can contain a password.
+ * Determines what the constructor has received. An error never quotes an argument, because a URI or a configuration can
+ * contain a password.
  *
- * @param extraArguments those after the first, which the constructors of ioredis and redlock accept
+ * @param extraArguments the arguments after the first, which are rejected. Users of ioredis and redlock may pass them
+ * out of habit.
  * @throws BadRequestException `BAD_ARGUMENT`
  * @throws ConfigException `BAD_OPTION`
  */
@@ -39,7 +41,7 @@ export function readSource(source: unknown, extraArguments: readonly unknown[]):
         throw badArgument('source', 'must be a URI such as redis://host:6379, a configuration, or an ioredis client.');
     }
     if (source instanceof MemoryStore) return { kind: 'store', store: source };
-    // The client of another Redis library counts too, so that its error says that ioredis is required.
+    // This also matches a client of another Redis library, so that the user is told later that ioredis is required.
     if (isRedisClient(source)) return { kind: 'client', client: source as IoredisClient };
     return { kind: 'config', config: toConfigParams(source) };
 }

@@ -46,7 +46,7 @@ function isGenerator(value: object): boolean {
     return hasMethod(value, 'next') && hasMethod(value, 'throw') && hasMethod(value, 'return');
 }
 
-/** Asks with `in` first, because some proxies invent a method for every name that is read, or throw. */
+/** Checks with `in` before it reads the property. Some proxies return a method for any name, and others throw. */
 function hasMethod(value: object, name: PropertyKey): boolean {
     return name in value && typeof Reflect.get(value, name) === 'function';
 }
