@@ -5,8 +5,10 @@
  */
 export interface AcquireOptions {
     /**
-     * How long the lock lasts without renewal, and therefore how long a crashed holder blocks others. An integer of at
-     * least 100. A reentrant call inside a multi-key lock may get 10% less than it asks for.
+     * How long the lock lasts without renewal, and therefore how long a crashed holder blocks others. It must be an
+     * integer of at least 100.
+     *
+     * A reentrant call inside a multi-key lock may get 10% less than it asks for.
      *
      * @defaultValue `options.ttl` (30000). A reentrant call defaults to the TTL of the enclosing lock.
      */
@@ -15,18 +17,20 @@ export interface AcquireOptions {
     /**
      * How long to wait for a contended lock. `Infinity` waits indefinitely.
      *
-     * @defaultValue `ttl` + 10000, which outlasts a crashed holder; 0 for `tryAcquire` and `tryWithLock`
+     * @defaultValue 0 for `tryAcquire` and `tryWithLock`. Otherwise `ttl` + 10000, which is long enough for the lock of
+     * a crashed holder with the same TTL to expire.
      */
     readonly timeout?: number | undefined;
 
     /**
-     * Bounds the wait queue of an overloaded key. A call that finds this many waiters ahead of it, in any process, gives
-     * up at once as it would at its timeout. A positive integer, or `Infinity`.
+     * Limits the wait queue of an overloaded key. If this many calls are already waiting, across all processes, the
+     * call gives up at once, with the same result as after a timeout. It must be a positive integer, or `Infinity`.
      *
-     * The limit applies when a call first joins the queue of a key. So a call for several keys can wait for one of them,
-     * and then be refused at the next.
+     * The limit applies when a call first joins the queue of a key. A call for several keys can therefore wait for one
+     * key, and then give up because the queue of the next key is full.
      *
-     * Choose the time that a caller can afford to wait, divided by the time for which each holds the lock.
+     * To choose a value, divide the time that a caller can afford to wait by the typical hold time. For example, if
+     * callers can wait 2 s and each holds the lock for 100 ms, use 20.
      *
      * @defaultValue `options.max_waiters` (no limit)
      */
@@ -43,12 +47,15 @@ export interface AcquireOptions {
     readonly autoRenew?: boolean | undefined;
 
     /**
-     * Ends the lease if it has not been renewed for this long. The key keeps its full TTL, so the work has `ttl` −
-     * `renewDeadline` to stop before another holder can start. The price is that the lease survives only shorter
-     * outages. More than a third of `ttl`, which is the renewal interval, and less than `ttl`.
+     * Ends the lease early if it has not been renewed for this long, which gives the work time to stop before the key
+     * expires. It must be less than `ttl`, and more than the renewal interval, which is a third of `ttl`.
      *
-     * The same margin applies to a renewal with another TTL and to reentrant calls, which cannot widen it. It does not
-     * apply to the end of `maxHoldTime`.
+     * For example, with a `ttl` of 30000 and a `renewDeadline` of 20000, `lease.signal` aborts about 20 s after the
+     * last successful renewal. The work then has a margin of 10 s before another holder can start. In exchange, the
+     * longest outage that the lease survives is 10 s shorter.
+     *
+     * The margin stays the same if you renew with another TTL. Reentrant calls share the margin, and cannot widen it.
+     * There is no margin before the end of `maxHoldTime`.
      *
      * @defaultValue two thirds of `ttl` for `campaign`. Other leases last until just before their key expires.
      * @see https://pkg.go.dev/k8s.io/client-go/tools/leaderelection#LeaderElectionConfig
@@ -64,31 +71,37 @@ export interface AcquireOptions {
     readonly minHoldTime?: number | undefined;
 
     /**
-     * Ends the lease this long after it was acquired, so that a hung holder cannot keep the lock. Its signal then aborts
-     * with `LOCK_LOST`, and the key expires in Redis, even if the process is paused. It also caps `ttl`, and neither a
-     * renewal nor a reentrant call extends it. At least 100 and at least `minHoldTime`, or `Infinity`.
+     * Ends the lease this long after it was acquired, so that a hung holder cannot keep the lock. `lease.signal` then
+     * aborts with `LOCK_LOST`. The key expires in Redis even if the holder's process is paused.
+     *
+     * This is a hard limit: neither a renewal nor a reentrant call extends it, and a longer `ttl` is shortened to it.
+     * It must be at least 100, and no less than `minHoldTime`. `Infinity` means no limit.
      *
      * @defaultValue `options.max_hold_time` (no limit), which `campaign` and reentrant calls ignore
      */
     readonly maxHoldTime?: number | undefined;
 
     /**
-     * A unique token of 1 to 100 characters, without line breaks or half of a surrogate pair. Another process can pass
-     * it to `resume` or `forceRelease`. It does not make a call reentrant.
+     * A unique token, such as a job id, with which another process can `resume` or `forceRelease` this lock. It does
+     * not make a call reentrant: a second call with the same owner waits like any other.
+     *
+     * It must have 1 to 100 characters, and must not contain a line break or half of a surrogate pair.
      */
     readonly owner?: string | undefined;
 
     /**
-     * `'shared'` admits any number of shared holders (readers) and excludes exclusive ones (writers). Cannot be combined
-     * with `permits`.
+     * Selects the side of a read-write lock. Any number of `'shared'` holders (readers) can hold a key together. An
+     * `'exclusive'` holder (a writer) holds it alone. This option cannot be combined with `permits`.
      *
      * @defaultValue `'exclusive'`
      */
     readonly mode?: 'exclusive' | 'shared' | undefined;
 
     /**
-     * Makes the lock a semaphore that admits this many holders, a positive integer. All callers of a key should pass the
-     * same number. A reentrant call consumes no permit. Cannot be combined with `mode`; not supported with Redlock.
+     * Makes the lock a semaphore that this many callers can hold at once. It must be a positive integer, and all
+     * callers of a key should pass the same number. A reentrant call consumes no permit.
+     *
+     * This option cannot be combined with `mode`, and is not supported with Redlock.
      */
     readonly permits?: number | undefined;
 }

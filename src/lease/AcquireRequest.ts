@@ -11,11 +11,11 @@ import { rejectSurplusArgument } from './argumentLists';
 import { RENEWALS_PER_TTL } from './LeaseMonitor';
 
 /**
- * Who ends a lease, which determines what closing the component does with it:
+ * Who ends a lease. This determines what `close` does with the lease:
  *
- * - `manual`: the caller has the lease and releases it. `close` releases it.
- * - `scoped`: it ends with a callback. `close` aborts its signal and waits.
- * - `toolkit`: the caller has no lease and calls `releaseLock`, or forgets to. `close` lets it expire.
+ * - `manual`: the caller has the lease and releases it. `close` releases the lease if it is renewed automatically.
+ * - `scoped`: the lease ends when a callback does. `close` aborts the signal and waits for the callback.
+ * - `toolkit`: the caller never sees the lease, and calls `releaseLock` or forgets to. `close` lets the lease expire.
  */
 export type LeaseKind = 'manual' | 'scoped' | 'toolkit';
 
@@ -41,7 +41,7 @@ export interface RawAcquireCall {
     readonly options: AcquireOptions;
     /** The `owner` argument of `resume`. Other methods take it as an option. */
     readonly owner?: string;
-    /** The argument after the last one that the method declares. */
+    /** An extra argument that the method does not declare. Validation rejects it. */
     readonly surplus?: unknown;
 }
 
@@ -69,7 +69,7 @@ export interface AcquireRequest {
     readonly maxHoldTime: number;
     readonly hasExplicitMaxHoldTime: boolean;
     readonly owner: string | undefined;
-    /** How many holders the lock admits: 1 if it is exclusive, Infinity if it is shared. */
+    /** How many callers can hold the lock at once: 1 if it is exclusive, Infinity if it is shared. */
     readonly permits: number;
 }
 
@@ -81,7 +81,10 @@ const DEFAULT_TIMEOUT_MARGIN_MS = 10_000;
 const RESUME_OPTION_NAMES = ['ttl', 'signal', 'autoRenew', 'renewDeadline', 'minHoldTime', 'maxHoldTime'];
 const OPTION_NAMES = [...RESUME_OPTION_NAMES, 'timeout', 'maxWaiters', 'owner', 'mode', 'permits'];
 
-/** Our option for each name that redlock, redis-semaphore or our own configuration uses. These are hints, not aliases. */
+/**
+ * Maps option names of redlock, redis-semaphore and our own configuration to the option that the user probably meant.
+ * These names are still rejected, but the error suggests the right one.
+ */
 const INTENDED_OPTIONS = new Map([
     ['duration', 'ttl'],
     ['lockTimeout', 'ttl'],
@@ -176,7 +179,7 @@ export function defaultRenewDeadline(ttl: number): number {
     return Math.ceil((2 * ttl) / 3);
 }
 
-/** The value is not repeated in the error, because it unlocks a key. */
+/** The error never quotes the owner, because anyone who knows it can release the lock. */
 function validateOwner(owner: string, hint: string): void {
     if (typeof owner !== 'string' || owner === '' || owner.length > MAX_OWNER_LENGTH || /[\r\n]/.test(owner)) {
         throw badArgument(
@@ -188,7 +191,8 @@ function validateOwner(owner: string, hint: string): void {
 }
 
 function validateForRedlock(isResumption: boolean, permits: number): void {
-    // Different majorities could each resume the lock, or together hand out more permits than exist.
+    // Each Redlock node decides on its own. Callers that reach different majorities of the nodes could each resume the
+    // lock, or together get more permits than exist.
     if (isResumption) throw badArgument('resume', 'is not supported with the redlock topology.');
     if (permits !== 1 && permits !== Infinity)
         throw badArgument('permits', 'is not supported with the redlock topology.');
@@ -208,7 +212,10 @@ function validateOptionNames(options: AcquireOptions, method: AcquireMethod): vo
     throw badArgument(unknown, `is not an option of ${method}.${hint} The options are ${supported.join(', ')}.`);
 }
 
-/** An array, a Map, a Promise, a Date or a signal has no names to reject, so it would pass for empty options. */
+/**
+ * Whether a value can be an options object. An array, a Map, a Promise, a Date or a signal is rejected here, because
+ * the check for unknown option names could take it for empty options.
+ */
 function isOptionsObject(options: unknown): boolean {
     if (typeof options !== 'object' || options === null) return false;
     return !(Symbol.iterator in options || 'then' in options || options instanceof Date || isAbortSignal(options));
@@ -228,7 +235,10 @@ function validateMinHoldTime(minHoldTime: number, gracePeriod: number): void {
     validateWithinGracePeriod('minHoldTime', minHoldTime, gracePeriod);
 }
 
-/** A lock that outlasts the grace period could be granted a second time after a restart. */
+/**
+ * After a restart, a server grants nothing during its grace period, so that the locks that it has forgotten can expire.
+ * A lock that lasts longer than that could be granted to a second holder.
+ */
 function validateWithinGracePeriod(name: string, duration: number, gracePeriod: number): void {
     if (gracePeriod === 0 || duration <= gracePeriod) return;
     throw invalid(name, `at most options.grace_period (${gracePeriod} ms, by default options.ttl)`, duration);
@@ -250,7 +260,10 @@ function resolveMaxHoldTime({ method, options }: RawAcquireCall, minHoldTime: nu
     );
 }
 
-/** @param ttl before `maxHoldTime` caps it, so that configuring a limit invalidates no call */
+/**
+ * @param ttl the TTL before `maxHoldTime` caps it. Otherwise, setting `options.max_hold_time` could make the
+ * `renewDeadline` of an existing call invalid.
+ */
 function resolveRenewDeadline({ method, options: { renewDeadline } }: RawAcquireCall, ttl: number): number {
     if (renewDeadline === undefined) return method === 'campaign' ? defaultRenewDeadline(ttl) : Infinity;
     const interval = ttl / RENEWALS_PER_TTL;

@@ -19,10 +19,10 @@ export function timeSince({ monotonic, wallClock }: Instant): number {
 }
 
 /**
- * The local validity of a lease. It starts out expired.
+ * The moment until which the client may rely on a lease. A new deadline has already passed, until it is extended.
  *
- * Neither clock suffices alone: the monotonic clock stops while the machine is suspended, and the wall clock can be set
- * back. The deadline has passed as soon as either says so.
+ * The deadline is kept on two clocks, because neither is enough alone. The monotonic clock stops while the machine is
+ * suspended, and the wall clock can be set back. The deadline has passed as soon as either clock reaches it.
  */
 export class Deadline {
     #monotonic = -Infinity;
@@ -36,8 +36,9 @@ export class Deadline {
     /**
      * Extends the deadline after Redis has confirmed a TTL. Never shortens it.
      *
-     * Redis started counting at some time after the request was sent. Counting from `sentAt`, less an allowance for
-     * clock drift, therefore ends the lease here before the key expires there.
+     * Redis starts the TTL when it executes the request, which is after `sentAt`. The client counts the TTL from
+     * `sentAt`, and subtracts an allowance for clock drift. The lease therefore ends on the client before the key
+     * expires in Redis.
      *
      * @param margin ends the lease this many milliseconds earlier still
      */

@@ -3,11 +3,12 @@ import type { IContext } from 'pip-services4-components-node';
 /**
  * A lock that is held until a deadline. By default it is renewed automatically until it is released.
  *
- * The deadline is tracked on the local clocks and falls slightly before the expiry in Redis, so the holder learns of an
- * expiry before another client can acquire the lock, even if Redis is unreachable.
+ * The client tracks the deadline on its own clocks, and sets it slightly before the key expires in Redis. The holder
+ * therefore learns of an expiry before another client can acquire the lock, even if Redis is unreachable.
  *
- * A lease is also a context. A call that receives it as its context re-enters the lock instead of waiting for it, and
- * gets a lease of its own. The lock is released when the last of these leases is.
+ * A lease is also a context. If you pass it as the context of a call for the same keys, that call re-enters the lock
+ * instead of waiting for it, and gets a lease of its own. The lock is released when all these leases have been
+ * released.
  *
  * Every method is bound to its lease, so it can be destructured or passed on, as in `work().finally(lease.release)`.
  *
@@ -25,7 +26,9 @@ export interface Lease extends IContext, AsyncDisposable {
     /** All keys that the call requested, in its order and without duplicates. */
     readonly keys: readonly string[];
 
-    /** The holder id: the value of the lock key in Redis. It lets anyone force-release the lock, so do not publish it. */
+    /**
+     * Identifies this holder in Redis and in `inspect`. It lets anyone force-release the lock, so do not publish it.
+     */
     readonly holderId: string;
 
     /** The duration of the lease and of each automatic renewal, in milliseconds. */
@@ -35,17 +38,24 @@ export interface Lease extends IContext, AsyncDisposable {
      * The fencing token of {@link Lease.key}: a safe integer that is greater than that of every earlier holder of that
      * key. For the other keys of a multi-key lock, see {@link Lease.fencingTokenFor}.
      *
-     * Send it with each write, and let the storage reject a token lower than the highest it has seen. This stops a
-     * holder that was paused past its deadline. The token is the Redis server's time in microseconds, so it increases
-     * only as long as the server clocks do.
+     * Send the token with each write, and make your storage reject a token that is lower than the highest it has seen.
+     * For example, a holder is paused past its deadline, and the next holder writes with a higher token. When the first
+     * holder wakes up, the storage rejects its write.
+     *
+     * The token is the Redis server's time in microseconds. Tokens therefore increase only as long as the server clocks
+     * do, including across a failover.
      *
      * @see https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html
      */
     readonly fencingToken: number;
 
     /**
-     * Aborts when the critical section must stop. The code of its `reason` is `LOCK_LOST` if the lease expired or was
-     * lost, `CLOSED` if the component is closing, and `LOCK_ABORTED` after a release or a resignation.
+     * Aborts when the critical section must stop. Pass it to the work that runs under the lock. `signal.reason.code`
+     * says why:
+     *
+     * - `LOCK_LOST`: the lease has expired or been lost.
+     * - `CLOSED`: the component is closing.
+     * - `LOCK_ABORTED`: the lease has been released, or the leader has resigned.
      */
     readonly signal: AbortSignal;
 
@@ -77,11 +87,11 @@ export interface Lease extends IContext, AsyncDisposable {
     readonly remaining: () => number;
 
     /**
-     * Extends the lease to at least `ttl` from now, less the margin that `renewDeadline` sets. Never shortens it, and
-     * never extends it past `maxHoldTime`.
+     * Extends the lock so that it lasts `ttl` from now. A renewal never shortens a lease, and never extends it past
+     * `maxHoldTime`. If the lease has a `renewDeadline`, it ends earlier than the lock by the same margin as before.
      *
-     * If nothing awaits the result, as in `setInterval(lease.renew, 1000)`, a lost lock or an outage causes no unhandled
-     * rejection. Observe {@link Lease.signal} in that case.
+     * You do not have to await the result. In `setInterval(lease.renew, 1000)`, for example, a lost lock or an outage
+     * causes no unhandled rejection. Observe {@link Lease.signal} to learn of a loss in that case.
      *
      * @param ttl milliseconds, an integer of at least 100. Defaults to {@link Lease.ttl}.
      * @throws ConflictException `LOCK_LOST`
@@ -93,8 +103,9 @@ export interface Lease extends IContext, AsyncDisposable {
     /**
      * Releases the lease. This is idempotent and never frees a lock that another holder has acquired since.
      *
-     * If Redis is unavailable, the local deadline decides the result, and the release is retried in the background
-     * until the component closes. A silent server delays the result by about `options.command_timeout`.
+     * If Redis is unavailable, the call still resolves: to true if the lease had not reached its deadline. The client
+     * then retries the release in the background until the component closes. If the server does not reply at all, the
+     * call takes about `options.command_timeout`.
      *
      * The result does not have to be awaited. A failure is logged, and causes no unhandled rejection.
      *

@@ -4,7 +4,10 @@ import type { Instant } from './Deadline';
 
 /** Renewing three times per TTL leaves two thirds of it for retries. */
 export const RENEWALS_PER_TTL = 3;
-/** A renewal begins at the latest halfway to the renew deadline, which with its default is a third of the TTL too. */
+/**
+ * A renewal begins no later than halfway to the renew deadline. With the default `renewDeadline` of `campaign`, that is
+ * also after a third of the TTL.
+ */
 const RENEWALS_PER_RENEW_DEADLINE = 2;
 const RETRIES_PER_TTL = 10;
 const MAX_RETRY_DELAY_MS = 1000;
@@ -14,7 +17,7 @@ interface HoldLimit {
     readonly maxHoldTime: number;
     /** On the monotonic clock. */
     readonly endsAt: number;
-    /** Whether the deadline has been extended as far as it may be. */
+    /** Whether the deadline has been extended to the end of `maxHoldTime`, so that no renewal can move it further. */
     isReached: boolean;
 }
 
@@ -22,18 +25,22 @@ interface HoldLimit {
 interface RenewLimit {
     /** The TTL of the grant. */
     readonly ttl: number;
-    /** That TTL less `renewDeadline`. */
+    /** The TTL minus `renewDeadline`: how long before the expiry of its keys the lease ends. */
     readonly margin: number;
     readonly deadline: Deadline;
 }
 
 /**
- * The deadline of one grant, with the limits that `maxHoldTime` and `renewDeadline` set on it, and the watchdog: a timer
- * that fires when an automatic renewal is due or the deadline has passed. Durations are in milliseconds.
+ * Tracks when the lease on one grant ends, and schedules the automatic renewals. Durations are in milliseconds.
  *
- * The inherited deadline is the expiry: until then, the store has the keys. The renew deadline is a second one, and the
- * lease ends at the earlier of the two, so it can only shorten a lease. It follows the TTL that a renewal asked for, not
- * what `maxHoldTime` left of it, so a holder whose renewals succeed gets all of its `maxHoldTime`.
+ * There are two deadlines, and the lease ends at the earlier one:
+ *
+ * - The expiry, which is the inherited {@link Deadline}. Until then, the store has the keys. `maxHoldTime` limits it by
+ *   shortening the TTL of the last renewals.
+ * - The renew deadline, if the call has set `renewDeadline`. It is computed from the TTL that a renewal asked for,
+ *   before `maxHoldTime` shortened it. A holder whose renewals succeed therefore gets all of its `maxHoldTime`.
+ *
+ * The watchdog is a timer that fires when an automatic renewal is due, or when the lease ends.
  */
 export class LeaseMonitor extends Deadline {
     readonly #onWatchdog: () => void;
@@ -41,11 +48,14 @@ export class LeaseMonitor extends Deadline {
     #isStopped = false;
     #holdLimit: HoldLimit | undefined;
     #renewalTtl = 0;
-    /** From the start of an automatic renewal until one succeeds. */
+    /** True from the start of an automatic renewal until that renewal or a later one succeeds. */
     #isRenewalUnconfirmed = false;
     /** Why the most recent automatic renewal failed, if it did. */
     #renewalError: Error | undefined;
-    /** Fires at the next renewal or the deadline. A lock that is neither renewed nor observed has none. */
+    /**
+     * Fires at the next renewal or at the deadline. A lock needs no timer if it is not renewed and its signal is
+     * unused.
+     */
     #watchdog: NodeJS.Timeout | undefined;
 
     /**
@@ -91,7 +101,10 @@ export class LeaseMonitor extends Deadline {
         return renewalError === undefined ? 'expired' : `expired because it could not be renewed: ${renewalError}`;
     }
 
-    /** Whether the deadline has passed because renewals failed or got no reply, or for any reason before the expiry. */
+    /**
+     * Whether the lease has ended for lack of a renewal. Either an automatic renewal failed or got no reply, or the
+     * renew deadline passed before the expiry. Reaching `maxHoldTime` does not count.
+     */
     hasFailedToRenew(): boolean {
         if (this.remaining() > 0 || this.#hasExceededHoldLimit()) return false;
         return this.#isRenewalUnconfirmed || this.untilExpiry() > 0;
@@ -120,14 +133,15 @@ export class LeaseMonitor extends Deadline {
     }
 
     /**
-     * Extends the deadline after the store has confirmed a renewal. It does not reschedule the watchdog, because
-     * frequent short renewals would postpone it.
+     * Extends the deadline after the store has confirmed a renewal. This does not reschedule the watchdog. Otherwise,
+     * frequent manual renewals with a short TTL would postpone the automatic renewal indefinitely.
      *
-     * @param ttl what {@link LeaseMonitor.allowedTtl} has made of `requestedTtl`
+     * @param ttl the TTL that {@link LeaseMonitor.allowedTtl} returned for `requestedTtl`
      * @returns false if the confirmation is too late
      */
     confirmRenewal(sentAt: Instant, ttl: number, requestedTtl: number): boolean {
-        // A late reply must not revive the lease: a reclaimed key may have had another holder in between.
+        // A reply after the deadline must not revive the lease. A renewal can restore a key that is missing from the
+        // store, so its success does not prove that nobody else has held the key since the deadline.
         if (this.remaining() === 0) return false;
         this.extend(sentAt, ttl);
         this.#renewLimit?.deadline.extend(sentAt, requestedTtl, this.margin);
@@ -136,8 +150,10 @@ export class LeaseMonitor extends Deadline {
     }
 
     /**
-     * Starts the automatic renewals, changes their TTL, or with 0 ends them. Only a start or an end reschedules the
-     * watchdog. Otherwise frequent reentrant calls would postpone the renewal indefinitely.
+     * Starts the automatic renewals or changes their TTL. A TTL of 0 stops them.
+     *
+     * A mere change of the TTL does not reschedule the watchdog. Otherwise, frequent reentrant calls would postpone the
+     * renewal indefinitely.
      */
     setRenewalTtl(ttl: number): void {
         const startsOrEnds = (ttl === 0) !== (this.#renewalTtl === 0);
@@ -156,10 +172,11 @@ export class LeaseMonitor extends Deadline {
      * @param renew resolves to whether the lock is still held
      */
     async keepAlive(renew: (ttl: number) => Promise<boolean>): Promise<void> {
-        // The expiry is reported on time even if the renewal never returns.
+        // Set the watchdog to the deadline first, so that the expiry is reported on time even if the renewal hangs.
         this.#runWatchdogIn(this.remaining());
         if (this.#renewalTtl === 0) return;
-        // The margin could use up the shorter TTL of a reentrant call.
+        // With `renewDeadline`, renew for at least the TTL of the grant. A reentrant call may have asked for a TTL that
+        // is shorter than the margin, and such a renewal would not extend the lease at all.
         const ttl = Math.max(this.#renewalTtl, this.#renewLimit?.ttl ?? 0);
         this.#isRenewalUnconfirmed = true;
         try {
@@ -191,7 +208,8 @@ export class LeaseMonitor extends Deadline {
 
     #scheduleWatchdog(): void {
         const [ttl, remaining] = [this.#renewalTtl, this.remaining()];
-        // At the limit, renewals only detect a loss, so they need not speed up as the deadline approaches.
+        // Once the deadline is at the end of `maxHoldTime`, a renewal only serves to detect a loss. Renewals then keep
+        // their usual interval, instead of becoming more frequent as the deadline approaches.
         const span = this.#holdLimit?.isReached ? ttl : Math.min(ttl, this.untilExpiry());
         const interval = Math.min(span / RENEWALS_PER_TTL, this.#untilRenewDeadline() / RENEWALS_PER_RENEW_DEADLINE);
         this.#runWatchdogIn(ttl === 0 ? remaining : Math.min(interval, remaining));

@@ -1,4 +1,4 @@
-/* Checks the shape of an argument list, where users of other lock libraries put things in other places. */
+/* Checks the number and order of arguments. Users of other lock libraries are used to different signatures. */
 import { validateContext } from '../context';
 import type { LockContext } from '../context';
 import { badArgument, formatValue } from '../errors';
@@ -25,7 +25,8 @@ export function parseCallbackArgs<Callback>(
         rejectSurplusArgument(method, args.at(2));
         return [options, callback];
     }
-    // If an earlier argument was omitted, the callback is in its place.
+    // The caller may have omitted the context or the keys, so that the callback has taken their place. Check those
+    // arguments first, because their errors say what is missing.
     validateContext(context);
     normalizeKeys(context, keys);
     const name = method === 'campaign' ? 'onElected' : 'callback';
