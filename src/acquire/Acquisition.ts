@@ -30,8 +30,9 @@ const MAX_SUBSCRIBE_WAIT_MS = 1000;
 export const FINAL_REPLY_TIMEOUT_MS = 200;
 
 /**
- * For how long a call with a timeout of 0 repeats incomplete attempts, as a multiple of `options.command_timeout`. A
- * rival keeps its keys or votes until it has all its replies, and waits for a reply for up to 1.25 times that timeout.
+ * For how long a call with a timeout of 0 repeats incomplete attempts (see {@link AttemptResult}), as a multiple of
+ * `options.command_timeout`. A rival call keeps its keys, or its Redlock nodes, until it has all its replies. It waits
+ * for a reply for up to 1.25 times that timeout, so this factor must be larger.
  */
 const REPEAT_TIMEOUT_FACTOR = 1.5;
 
@@ -170,8 +171,9 @@ export class Acquisition implements SessionMember {
     }
 
     /**
-     * If another call of this session is waiting for one of the keys, the first attempt is bound to fail, and is skipped.
-     * That overtakes no call that is still in its first attempt, because a ticket dates from the first refusal.
+     * Whether to skip the first attempt, which is bound to fail if another call of this session is waiting for one of
+     * the keys. Skipping it does not overtake a call that is still in its first attempt. That call's ticket (its
+     * position in the queue) dates from the refusal of its earlier request.
      */
     #queuesAtOnce(): boolean {
         // In an outage, the first attempt shows a multi-key call which key to wait for.
@@ -346,13 +348,15 @@ export class Acquisition implements SessionMember {
     /** Whether the attempt ends at this obstacle, although there is time for another poll. */
     #mustLeaveQueue({ holderId }: Grant, obstacle: Obstacle, limits: WaitLimits): boolean {
         if (obstacle.status === 'failed') {
-            // Without a majority, the votes that the waiter has collected are in the way, and a rollback gives them back.
+            // With Redlock, the waiter may have locked a minority of the nodes, which blocks other callers. Leaving the
+            // queue releases those nodes.
             return !limits.waitsThroughFailures || isLockError(obstacle.error, 'NO_QUORUM');
         }
         if (obstacle.nextStep !== 'wait') return true;
         if (!limits.waitsBehindOthers && (obstacle.waitersAhead ?? 0) > 0) return true;
-        // The holder id says that Redis can count this client's subscriber, but the subscriber has moved to another
-        // server. Under this id, Redis would take the waiter for dead.
+        // A holder id can promise that its client is subscribed on the same server, so that Redis can tell when the
+        // client has died. If the subscription has since moved to another server, Redis would take this waiter for
+        // dead. The call must then start over with a new holder id.
         return !this.#session.store?.isLivenessDetectable && parseHolderId(holderId)?.isLivenessDetectable === true;
     }
 

@@ -9,11 +9,13 @@ import type { AcquireResult } from './Acquisition';
 const REOPEN_DELAY_MS = 100;
 
 /**
- * Acquires a lock on a client that is still opening, and opens the client again after an outage for as long as the
- * call's timeout allows.
+ * Acquires a lock on a client that is still opening. If Redis is unavailable, it keeps trying to open the client until
+ * the call's timeout.
  *
- * An {@link Acquisition} outlasts an outage only in a session that has opened, and a session gives up opening after
- * `options.connect_timeout`. Without this loop, a scheduled job would outlast an outage at every run but its first.
+ * An {@link Acquisition} can wait through an outage only in a session that has opened, and a session gives up opening
+ * after `options.connect_timeout`. Without this loop, the first call of a process would fail after 5 s by default, even
+ * with a timeout of a minute, whereas later calls would keep waiting.
+ *
  * Nothing needs to be rolled back between the attempts, because a session that fails to open has requested no lock.
  *
  * @param currentSession starts a new session if the last one has failed, and throws if the client has been closed

@@ -1,12 +1,12 @@
 /*
  * The one reentrancy rule, shared by all acquiring methods:
  *
- * If the context of a call is a lease (or wraps one) that covers the requested keys, the call gets a new handle on the
- * same grant. If that lease has been lost, the call fails: silently acquiring a new lock would give a stale critical
- * section a fresh fencing token.
+ * If the context of a call is a lease that includes the requested keys, the call gets a new lease on the same `Grant`.
+ * The same applies to a context that wraps such a lease. If the lock has been lost, the call fails. Acquiring a new
+ * lock instead would give a fresh fencing token to a critical section that may be working with stale data.
  *
- * Caller identity comes only from the context argument. AsyncLocalStorage would also admit unrelated work that merely
- * started inside the critical section, such as an event listener.
+ * Only the context argument identifies the caller. With AsyncLocalStorage, unrelated work could re-enter the lock
+ * merely because it was started inside the critical section, as an event listener might be.
  */
 import type { Settings } from '../config/settings';
 import { isContextObject } from '../context';
@@ -18,14 +18,18 @@ import type { Grant } from '../lease/Grant';
 import { LeaseHandle } from '../lease/LeaseHandle';
 
 /**
- * Extending a multi-key lock renews all of its keys, so re-entering it once per key would be quadratic. A nested call
- * therefore accepts this fraction of its TTL, and concurrent calls share an extension.
+ * A nested call in a multi-key lock needs no renewal if this fraction of its TTL is left. A renewal covers all keys of
+ * the lock, so a loop that re-enters each of 1,000 keys would otherwise send a million requests. For the same reason,
+ * concurrent nested calls share one renewal.
  */
 const MULTI_KEY_TTL_FRACTION = 0.9;
 
 const extensionsInFlight = new WeakMap<Grant, { readonly ttl: number; readonly done: Promise<boolean> }>();
 
-/** While a session drains, it admits only calls from inside a held lock, so that critical sections can finish. */
+/**
+ * Whether a session accepts a call with this context. While `close` waits for the work in progress, the session accepts
+ * only calls from inside a held lock, so that critical sections can finish.
+ */
 export function acceptsCall({ status, contextKey }: Session, context: LockContext): boolean {
     if (status !== 'draining') return status !== 'closed';
     return findInContext(context, contextKey, ({ grant }) => grant.isHeld()) !== undefined;
@@ -41,7 +45,10 @@ export function findEnclosingGrant(
     return findInContext(context, contextKey, (lease) => overlaps(lease) && lease.isReentryScope())?.grant;
 }
 
-/** A reentrant call has the settings and the TTL of its grant, but no default `maxHoldTime`: only the outer call sets a limit. */
+/**
+ * The defaults for a reentrant call: the settings of the session that acquired the lock, and the TTL of that lock.
+ * `options.max_hold_time` does not apply, because only the outer call can limit the hold time.
+ */
 export function reentrySettings({ session, ttl }: Grant): Settings {
     return { ...session.settings, ttl, max_hold_time: 0 };
 }
@@ -57,9 +64,10 @@ export async function reenter(grant: Grant, request: AcquireRequest): Promise<Le
     if (!grant.isHeld()) throw grant.notHeldError();
     validateReentry(grant, request);
     const ttl = request.hasExplicitTtl ? request.ttl : grant.ttl;
-    // A nested ILock call never keeps the watchdog running, because callers forget to release it.
+    // A nested `acquireLock` or `tryAcquireLock` never keeps the lock renewed, because its caller may forget to release
+    // it.
     const autoRenew = request.autoRenew && request.kind !== 'toolkit';
-    // If the watchdog already maintains this TTL, the call needs no round trip, and so also works during an outage.
+    // If the automatic renewals already maintain this TTL, the call needs no request, so it also works in an outage.
     const isTtlMaintained = autoRenew && grant.isRenewing && ttl <= grant.ttl;
     const lease = grant.addLease({ ...request, ttl, autoRenew });
     grant.holdForAtLeast(request.minHoldTime);
@@ -67,7 +75,7 @@ export async function reenter(grant: Grant, request: AcquireRequest): Promise<Le
     const requiredValidity = Math.max(isTtlMaintained ? 0 : acceptedTtl, request.minHoldTime);
     if (grant.untilExpiry() >= requiredValidity) return lease;
     try {
-        // An earlier request does not carry this call's minHoldTime to the store.
+        // A call with `minHoldTime` needs its own renewal, because a renewal in flight was sent without that time.
         const canShare = grant.isMultiKey && request.minHoldTime === 0;
         if (await (canShare ? joinOrStartExtension(grant, ttl) : grant.renew(ttl))) return lease;
         throw grant.notHeldError();
@@ -100,7 +108,7 @@ function validateReentry(grant: Grant, request: AcquireRequest): void {
     if (request.permits < grant.permits) {
         throw badArgument(
             request.permits === 1 ? 'mode' : 'permits',
-            `would upgrade the enclosing lock ${formatKeys(grant.keys)}, which admits more holders, and deadlock. ` +
+            `would upgrade the enclosing lock ${formatKeys(grant.keys)}, which allows more holders. That would deadlock. ` +
                 'Acquire the stricter lock in the outer call.',
         );
     }

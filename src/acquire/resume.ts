@@ -19,8 +19,8 @@ const NOT_TRANSFERRED: Contended = {
 /**
  * Takes over the exclusive lock that another call acquired with the request's owner.
  *
- * The transfer is a compare-and-swap on the holder id, and the new id is marked as resumed, so it succeeds once per
- * grant.
+ * The transfer is a compare-and-swap on the holder id, so only one of several concurrent calls succeeds. The new holder
+ * id is marked as resumed, so no later call can resume the lock again.
  *
  * @returns contention if the owner does not hold the lock, or it has already been resumed
  */
