@@ -5,14 +5,18 @@ import { badArgument, formatValue } from './errors';
 /**
  * The first argument of every call: a pip-services4 context, a trace id (as in pip-services3), or `null`.
  *
- * It supplies the trace id for logs and errors and identifies the caller to `releaseLock`. Passing a lease as the
- * context makes a call reentrant.
+ * The context has three purposes:
+ *
+ * - It supplies the trace id for logs and errors.
+ * - It identifies the caller to `releaseLock`.
+ * - If it is a lease, a call for the keys of that lease re-enters the lock instead of waiting for it.
  */
 export type LockContext = IContext | string | null | undefined;
 
 /** Whether the context is an object, as opposed to a trace id or nothing. */
 export function isContextObject(context: LockContext): context is IContext {
-    // A Redis client, which other lock libraries take first, has a `get` method too. Calling it would send commands.
+    // Other lock libraries take a Redis client as their first argument, so a user may pass one here. A client has a
+    // `get` method too, which would send a command. Its `duplicate` method tells it from a context.
     return typeof context === 'object' && typeof context?.get === 'function' && !('duplicate' in context);
 }
 
@@ -26,7 +30,10 @@ export function validateContext(context: LockContext): void {
     );
 }
 
-/** Ends the message about a later argument. A string as the context may be the key of a call that omits the context. */
+/**
+ * Returns a hint to append to the error about a later argument. In `withLock('order:42', callback)`, for example, the
+ * key is taken for a trace id, and the error is about the callback being an invalid key.
+ */
 export function omittedContextHint(context: LockContext): string {
     return typeof context === 'string' ? ' The context (or null) is the first argument: was it omitted?' : '';
 }
@@ -36,7 +43,10 @@ export function traceIdOf(context: LockContext): string | undefined {
     return typeof traceId === 'string' && traceId !== '' ? traceId : undefined;
 }
 
-/** The toolkit converts the value to a string, which throws for an object from a query such as `?trace[toString]=x`. */
+/**
+ * Returns undefined if the trace id cannot be read. The toolkit converts the value to a string, and that throws for an
+ * object that was parsed from a query such as `?trace[toString]=x`.
+ */
 function readTraceId(context: IContext): unknown {
     try {
         return ContextResolver.getTraceId(context);

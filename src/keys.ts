@@ -5,20 +5,24 @@ import { badArgument, formatKeys, formatValue } from './errors';
 /** One lock key, or several that are acquired together: all or none. */
 export type LockKeys = string | readonly string[];
 
-/** Appears in the name of every auxiliary Redis key, and therefore in no lock key. */
+/** Part of the name of every Redis key that the package creates for itself. A lock key must not contain it. */
 export const RESERVED_MARKER = '__redis-lock__';
 
 /**
- * A key can come from a request. Each script call sends it several times over the connection that all calls share, and
- * the client remembers the keys of its recent releases. Keys of megabytes would delay other locks and exhaust the memory.
+ * Keys are limited because they can come from user input. Each script call sends its key several times over the
+ * connection that all calls share, and the client remembers the keys of its recent releases. Keys of several megabytes
+ * would therefore delay other locks and exhaust the memory.
  */
 const MAX_KEY_LENGTH = 65_536;
 
 /** Completes the message about a string for which {@link hasUnpairedSurrogate} is true. */
 export const UNPAIRED_SURROGATE =
-    'must not contain half of a surrogate pair, as cutting a string inside an emoji leaves.';
+    'must not contain half of a surrogate pair. This can happen when a string is cut inside an emoji.';
 
-/** UTF-8 cannot encode such a string. Redis would receive a different one, which other strings share. */
+/**
+ * Whether a string contains half of a surrogate pair, which UTF-8 cannot encode. Redis would receive a replacement
+ * character instead, so two different keys could become the same key.
+ */
 export function hasUnpairedSurrogate(text: string): boolean {
     return /\p{Surrogate}/u.test(text);
 }
