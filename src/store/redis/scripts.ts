@@ -1,43 +1,69 @@
 /*
- * The lock protocol (see LockStore) as Lua scripts. The scripts receive these keys:
+ * The lock protocol as Lua scripts. Read the comment on LockStore first. It explains the protocol, and defines waiter,
+ * ticket, poll, reservation, standby, handoff and retained lock. GracePeriod explains the grace period and reclaiming.
  *
- *   KEYS[1]  lockKey     A string with an expiry, as `SET NX PX` would write it. Its value is the holder id, or
- *                        SHARED_VALUE for a shared lock or semaphore.
- *   KEYS[2]  queueKey    The wait queue: a sorted set of holder ids. A positive score is a ticket (server time in µs),
- *                        plus SILENT_MARK while the waiter has not polled since the last sweep.
- *                        A negative score marks a reservation, and is its negated expiry time in ms.
- *   KEYS[3]  holdersKey  The holders of a shared lock or semaphore: a sorted set scored by expiry time in ms. It counts
- *                        only while the lock key has SHARED_VALUE. Otherwise it is left over from a deleted lock key.
- *                        A later version may add members that are not holder ids, and each must take a permit.
- *   KEYS[4]  standbyKey  `<nonce> <TTL> <holder id>` of the first waiter, for STANDBY_TTL_MS after its last poll.
- *   KEYS[5]  acquiredKey The holders that had to wait: a sorted set scored by the time of their grant in ms. Also, scored
- *                        RETAINED_MARK, a holder whose released lock is retained. It expires with the lock key, and
- *                        serves `inspect` and `resume`, so a stale entry cannot affect mutual exclusion.
+ * KEYS
  *
- * An acquire that does not queue passes only the first three.
+ * The scripts receive these five keys, unless the comment on a script says otherwise:
  *
- * Rules for changing the scripts:
+ * 1. lockKey is a string with an expiry, as `SET NX PX` would write it. Its value is the holder id, or SHARED_VALUE for
+ *    a shared lock or semaphore.
+ * 2. queueKey is the wait queue, a sorted set of holder ids. A positive score is the ticket of a waiter, which is a
+ *    server time in µs. A sweep (see ACQUIRE) adds SILENT_MARK to the ticket, and the waiter's next poll removes the
+ *    mark. A negative score marks a reservation: -t means that the reservation expires at time t, in ms.
+ * 3. holdersKey lists the holders of a shared lock or semaphore. It is a sorted set, scored by expiry time in ms. The
+ *    set is valid only while the lock key has SHARED_VALUE. At any other time, it is left over from a lock key that was
+ *    deleted. A later version may add members that are not holder ids, so every member must take up a permit.
+ * 4. standbyKey is the string `<nonce> <TTL> <holder id>`, which a release needs for a handoff to the first waiter. It
+ *    exists for STANDBY_TTL_MS after that waiter's latest poll.
+ * 5. acquiredKey records when each holder that had to wait was granted the lock. It is a sorted set, scored by that
+ *    time in ms. A holder with an owner, whose lock is released but retained, has the score RETAINED_MARK instead. The
+ *    set expires with the lock key. It serves only `inspect` and `resume`, so a stale entry cannot affect mutual
+ *    exclusion.
  *
- * - Renewals, releases, handoffs and claims must work at `maxmemory`. So their first write must be one that Redis allows
- *   there, such as ZREM, after which it allows the others. Only a new lock may be refused.
- * - After HELPERS, write the lock key only through setLock, which keeps the cached value up to date.
- * - Pass large numbers to commands as numbers. Concatenating them to a string loses digits.
- * - A successful acquire, transfer or renewal must always write, or a following WAIT has nothing to wait for.
- * - Publish a handoff only after the write that grants it, and never take it back. A message that PUBLISH delivers to
- *   no subscriber can still arrive through a replica.
- * - Only the eviction of unresponsive clients may scan the whole queue.
+ * RULES FOR CHANGING THE SCRIPTS
  *
- * Each script states its postcondition, and `npm run search` checks it. These hold after every script:
+ * - Renewals, releases, handoffs and claims of reservations must work when Redis has reached `maxmemory`. Only a new
+ *   lock may be refused then. Redis checks the memory limit only for the first write of a script. So that write must be
+ *   a command that is allowed at the limit, such as ZREM.
+ * - HELPERS caches the value of the lock key in lockValue. After HELPERS, write the lock key only through setLock,
+ *   which keeps lockValue up to date.
+ * - Pass large numbers to commands as numbers. Lua loses digits when it concatenates a large number to a string.
+ * - A successful acquire, transfer or renewal must always write something. The client may follow the script with WAIT,
+ *   which confirms nothing unless there was a write.
+ * - Publish a handoff only after the write that grants the lock, and never undo that write. Even if PUBLISH reports no
+ *   subscribers, the message can still reach a client that has subscribed on a replica.
+ * - Do not scan the whole queue, which can be long. The only exception is evictUnresponsiveClients.
  *
- * - The other holders keep their expiry, and the lock key expires with the last holder. Every key has an expiry, and
- *   only the queue and the standby outlast the lock key. The records of former holders in acquiredKey do not pile up.
- *   If something else has deleted the lock key, the keys that it has left behind may stay until they expire.
- * - A new holder is the caller of the script or a waiter. So no script revives the holders of a deleted lock key.
- * - A new holder is within its own limit, and has overtaken no waiter, unless it comes from TRANSFER or RENEW. During
- *   the grace period, only RENEW creates one.
- * - A waiter that gets the lock is not known to be dead, and is told so: of a reservation, or of a handoff with the
- *   nonce and TTL of its standby. A client that has let a reservation expire gets no other before it polls.
- * - Every other waiter keeps its ticket, unless it is dead, is evicted and notified, or is swept.
+ * POSTCONDITIONS
+ *
+ * The comment on each script states its postconditions, and `npm run search` checks them. In addition, the following
+ * statements hold after every script.
+ *
+ * About expiry:
+ *
+ * - Every holder that the request does not name keeps its expiry.
+ * - The lock key expires together with its last holder.
+ * - Every key has an expiry, and only queueKey and standbyKey outlast the lock key. There is one exception: if
+ *   something else has deleted the lock key, the remaining keys may stay until they expire.
+ * - The records of former holders do not pile up in acquiredKey.
+ *
+ * About a new holder:
+ *
+ * - The new holder is either the caller of the script or a waiter. So no script revives the holders of a deleted lock
+ *   key.
+ * - Unless TRANSFER or RENEW created the holder, the lock has no more holders than the new holder's own limit allows,
+ *   and the new holder has overtaken no waiter.
+ * - During the grace period, only RENEW creates a holder.
+ *
+ * About waiters:
+ *
+ * - A waiter that is known to be dead does not get the lock.
+ * - A waiter that gets the lock is told so. It is either notified of its reservation, or sent a handoff. A handoff uses
+ *   the nonce and the TTL that the waiter stored in standbyKey.
+ * - A client that has let a reservation expire gets no further reservation until it polls again.
+ * - A waiter that does not get the lock keeps its ticket. It loses its entry only if it is dead, if it is evicted and
+ *   notified, or if a sweep removes it.
  */
 import { defineScript } from '../../connect/Script';
 import { RESERVED_MARKER } from '../../keys';
@@ -47,39 +73,57 @@ import { MAX_LISTED_WAITERS, NEW_TICKET, QUEUE_TTL_MS, RESERVATION_TTL_MS } from
 /** The value of the lock key while it has shared holders. */
 export const SHARED_VALUE = `${RESERVED_MARKER}:shared`;
 
-/** Followed by the client id, this is the channel on which a client's waiters are notified. */
+/** A client receives the notifications for its waiters on the channel `<CHANNEL_PREFIX><client id>`. */
 export const CHANNEL_PREFIX = 'redis-lock:';
 
-/** The shortest time between two sweeps of a wait queue. It is several times the longest poll interval. */
+/**
+ * The shortest time between two sweeps, which remove the waiters that have stopped polling from a wait queue. It is
+ * several times the longest poll interval, so that a live waiter polls between any two sweeps.
+ */
 export const SWEEP_INTERVAL_MS = QUEUE_TTL_MS / 2;
 
-/** For how long a poll shows that the first waiter is alive, so that a release may grant it the lock directly. */
+/**
+ * For this long after a poll, the first waiter is assumed to be alive, and a release may grant it the lock directly.
+ */
 export const STANDBY_TTL_MS = 250;
 
-/** Replaces the time of a grant once its holder has released the lock. */
+/** The score in acquiredKey of a holder that has released its lock, while the key is retained for `minHoldTime`. */
 export const RETAINED_MARK = 0;
 
 const GRACE_PERIOD_HELPER = `
--- The rest of the grace period after a restart, in ms. It is over if the result is not positive.
+-- Returns how many ms of the grace period remain. The grace period is over if the result is not positive.
 local function graceRemaining(gracePeriod, isBestEffort)
     if not gracePeriod then return 0 end
     -- Before Redis 5, a script must call this in order to write after a nondeterministic command.
     if redis.replicate_commands then redis.replicate_commands() end
     local info = (isBestEffort and redis.pcall or redis.call)('info', 'server')
     if type(info) ~= 'string' then return 0 end
-    -- The reported uptime can be up to one second too high.
+    -- The reported uptime can be up to one second too high, so subtract that second.
     return gracePeriod - (string.match(info, 'uptime_in_seconds:(%d+)') - 1) * 1000
 end
 `;
 
-/** Each script includes these after its uncontended fast path, which therefore does not pay for defining them. */
+/**
+ * The Lua functions that the scripts share. A script includes them after its fast path, so that an uncontended request
+ * does not spend time on defining them.
+ *
+ * Two mechanisms keep the waiters of a failed client from blocking the queue:
+ *
+ * - **Dead clients.** A client stays subscribed to its channel while it has waiters. If a notification reaches no
+ *   subscriber, the client is taken to be dead, and the waiter is dropped at once. This does not apply to a holder id
+ *   with the flag `~`, which says that the number of subscribers proves nothing about its client.
+ * - **Unresponsive clients.** A client can be paused but still subscribed. That shows only when it lets a reservation
+ *   expire. All its waiters are then evicted from the queue together, because each of them would otherwise block the
+ *   lock for another reservation. If the client resumes, its waiters poll with their tickets and so regain their
+ *   positions. The evicted waiters are notified, so that they poll promptly.
+ */
 const HELPERS = `
 local lockKey, queueKey, holdersKey, standbyKey, acquiredKey = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5]
 local SHARED_VALUE = '${SHARED_VALUE}'
 local RESERVATION_TTL_MS = ${RESERVATION_TTL_MS}
--- Bounds the work of one script. Each claimed reservation makes another, so all eligible waiters are admitted.
+-- Limits the work of one script. Each claim of a shared reservation reserves for one more waiter, so all get a turn.
 local RESERVATION_BATCH = 64
--- With many more, a client's polls would delay its next claim past the reservation, and it would be evicted again.
+-- Each notification causes a poll. With many more polls, a client would miss its next reservation and be evicted again.
 local MAX_EVICTION_NOTIFICATIONS = 1000
 
 if redis.replicate_commands then redis.replicate_commands() end
@@ -87,10 +131,10 @@ local time = redis.call('time')
 local nowMs = time[1] * 1000 + math.floor(time[2] / 1000)
 local nowMicros = time[1] * 1000000 + time[2]
 
--- The value of the lock key, or false.
+-- The value of the lock key, or false if the key does not exist.
 local lockValue = redis.call('get', lockKey)
 
--- Deletes the key if the TTL is not positive.
+-- Writes the lock key, or deletes it if the TTL is not positive. acquiredKey gets the same expiry.
 local function setLock(value, ttl)
     lockValue = ttl > 0 and value
     if lockValue then redis.call('set', lockKey, value, 'px', ttl) else redis.call('del', lockKey) end
@@ -106,15 +150,15 @@ local function clientIdOf(holderId)
     return string.match(holderId, '^([^;]*):') or ''
 end
 
--- The value may be application data of any size.
+-- Limits the size of a reply, because the key may contain application data of any size.
 local function truncatedLockValue()
     return string.sub(lockValue or '', 1, ${MAX_HOLDER_ID_BYTES})
 end
 
--- How much longer the holder holds the lock or its reservation, in ms. Not positive if it holds neither.
+-- Returns how many ms the holder's lock or reservation has left. The result is not positive if it has neither.
 local function remainingTtl(holderId)
     if lockValue == SHARED_VALUE then return (redis.call('zscore', holdersKey, holderId) or 0) - nowMs end
-    -- PTTL is -1 for a foreign lock without an expiry, which counts as held.
+    -- PTTL is -1 if another program has set the key without an expiry. Such a key counts as held.
     return lockValue == holderId and math.abs(redis.call('pttl', lockKey)) or 0
 end
 
@@ -122,13 +166,13 @@ local function isHeldExclusively()
     return lockValue and lockValue ~= SHARED_VALUE
 end
 
--- Also removes expired shared holders, which must not be counted.
+-- Whether the lock has room for this holder, ignoring the queue. Removes expired shared holders before it counts.
 local function canGrant(holderId)
     if not lockValue then return true end
     local permits = lockValue == SHARED_VALUE and sharedLimitOf(holderId)
     if not permits then return false end
     redis.call('zremrangebyscore', holdersKey, 0, nowMs)
-    -- An empty set under a shared lock key was deleted or evicted, so the number of holders is unknown.
+    -- If the set is empty although the lock is shared, it was deleted or evicted, and the number of holders is unknown.
     local holders = redis.call('zcard', holdersKey)
     return holders > 0 and (permits == 0 or holders < permits)
 end
@@ -140,7 +184,7 @@ local function syncSharedTtl()
     redis.call('pexpire', holdersKey, lastExpiry - nowMs)
 end
 
--- Puts a holder id into the lock. Use grant or reserve, which also update the queue.
+-- Makes the holder id a holder of the lock. Call it only through grant or reserve, which also update the queue.
 local function addHolder(holderId, ttl)
     if not sharedLimitOf(holderId) then return setLock(holderId, ttl) end
     -- If the lock key was deleted or evicted, the set still lists the holders that lost the lock with it. Others may have
@@ -150,8 +194,9 @@ local function addHolder(holderId, ttl)
     syncSharedTtl()
 end
 
--- Must precede addHolder, which sets the expiry. Also drops the holders that have left without a release, once the set
--- has twice as many members as the lock has holders. So it cannot grow, and a grant takes constant time on average.
+-- Records when a waiter got the lock. Call it before addHolder, which sets the expiry of acquiredKey.
+-- Holders that expire leave their records behind. These are removed once there are twice as many records as holders,
+-- which limits the size of the set and takes constant time on average.
 local function recordAcquisition(waiter)
     if not acquiredKey then return end
     local records = redis.call('zcard', acquiredKey)
@@ -168,14 +213,14 @@ local function grant(holderId, ttl)
     addHolder(holderId, ttl)
 end
 
--- Keeps the lock for a waiter, which has to claim it in time.
+-- Reserves the lock for a waiter, which must claim it within RESERVATION_TTL_MS.
 local function reserve(waiter)
     recordAcquisition(waiter)
     addHolder(waiter, RESERVATION_TTL_MS)
     redis.call('zadd', queueKey, -(nowMs + RESERVATION_TTL_MS), waiter)
 end
 
--- A stale snapshot can restore the expired reservation of a holder that has claimed it.
+-- Ignores an expired reservation. A restart from an old snapshot can restore one that its holder has claimed.
 local function hasReservation(holderId)
     return tonumber(redis.call('zscore', queueKey, holderId) or 0) < -nowMs
 end
@@ -188,22 +233,21 @@ local function isLivenessDetectable(waiter)
     return not string.find(waiter, '^[^;~]*~')
 end
 
--- Tells a waiter to retry, or sends it another message. Returns false only if its client is known to be dead: the
--- channel has no subscriber, and that is conclusive for this waiter. A PUBLISH that an ACL denies proves nothing.
+-- Tells a waiter to poll, or sends it the given message. Returns false only if its client is known to be dead, because
+-- the channel has no subscriber. If an ACL denies the PUBLISH, the client counts as alive.
 local function notify(waiter, message)
     local receivers = redis.pcall('publish', '${CHANNEL_PREFIX}' .. clientIdOf(waiter), message or waiter)
     return receivers ~= 0 or not isLivenessDetectable(waiter)
 end
 
--- Follows an exclusive grant to a waiter. The next one polls, and so stands by, during the critical section.
+-- Call this after a waiter got an exclusive lock. It notifies the next waiter, whose poll makes it the new standby.
 local function advanceStandby()
     redis.call('del', standbyKey)
     local waiter = firstWaiter()
     if waiter and not sharedLimitOf(waiter) then notify(waiter) end
 end
 
--- A client that let a reservation expire is dead or paused, so all its waiters leave the queue, in a single pass.
--- If the client resumes, their tickets restore their positions. The first ones are notified, so that this is prompt.
+-- Removes all waiters of each client that has let a reservation expire, except the waiter that runs this script.
 local function evictUnresponsiveClients(requester)
     local expired = redis.call('zrangebyscore', queueKey, -nowMs, 0)
     if #expired == 0 then return end
@@ -218,8 +262,8 @@ local function evictUnresponsiveClients(requester)
     end
 end
 
--- Reserves the lock for up to 'limit' waiters in queue order, dropping dead ones. The requester, if any, is the
--- waiter that runs this script, and needs no notification.
+-- Reserves the lock for up to 'limit' waiters in queue order, and drops the dead waiters that it meets. The requester,
+-- if given, is the waiter that runs this script. It needs no notification.
 local function reserveForNextWaiters(limit, requester)
     if isHeldExclusively() then return end
     evictUnresponsiveClients(requester)
@@ -227,8 +271,9 @@ local function reserveForNextWaiters(limit, requester)
         local waiter = firstWaiter()
         if not waiter then return end
         local isGrantable = canGrant(waiter)
-        -- Example: readers hold the lock, a writer is first in the queue, and another reader requests it. That reader
-        -- must wait only if the writer is alive, so the writer is notified to find out, although it cannot be granted.
+        -- Suppose that readers hold the lock, a writer is first in the queue, and the requester is another reader. The
+        -- requester must wait only if the writer is alive. So notify the writer to find out, although it cannot have
+        -- the lock.
         local blocksRequester = not isGrantable and requester and waiter ~= requester and canGrant(requester)
         if not isGrantable and not blocksRequester then return end
         if waiter == requester or notify(waiter) then
@@ -242,12 +287,17 @@ local function reserveForNextWaiters(limit, requester)
 end
 `;
 
-/** The server is within its grace period for this many more milliseconds. */
+/** The server has restarted, and grants no locks for another `remaining` milliseconds. */
 export type GraceReply = [status: 'grace', remaining: number];
 
 /**
- * The status is `full` if the caller has not been queued, because too many waiters are ahead of it. `expiresIn` is
- * negative if the key has no expiry. `value` is empty if the key does not exist.
+ * The reply of {@link ACQUIRE} to a caller that did not get the lock.
+ *
+ * - `status` is `full` if the caller has not been queued, because too many waiters are ahead of it.
+ * - `position` is the number of queue entries ahead of the caller, including reservations.
+ * - `expiresIn` is the time in ms until the lock key expires, or until the first permit of a semaphore does. It is
+ *   negative if the key has no expiry or does not exist.
+ * - `value` is the value of the lock key. It is empty if the key does not exist.
  */
 export type ContendedReply = [
     status: 'contended' | 'full',
@@ -258,23 +308,43 @@ export type ContendedReply = [
 ];
 
 /**
- * Acquires the lock, or joins or polls its wait queue.
+ * Acquires the lock. If the lock is busy, a caller with a ticket joins the wait queue, or keeps its position there. A
+ * caller without a ticket passes only the first three keys.
  *
  * - ARGV[1]: holder id
  * - ARGV[2]: TTL in ms
- * - ARGV[3]: ticket. If it is empty or missing, the caller is not queued
- * - ARGV[4]: nonce. Unless it is empty or missing, the caller accepts a handoff that quotes it, and passes standbyKey
- * - ARGV[5]: unless it is empty or missing, the caller does not join the queue behind this many waiters
+ * - ARGV[3]: ticket. If it is empty or missing, the caller is not queued.
+ * - ARGV[4]: nonce, which a handoff to this caller must quote. If it is empty or missing, the caller accepts no
+ *   handoff.
+ * - ARGV[5]: the caller does not join the queue behind this many waiters. If it is empty or missing, there is no limit.
  * - ARGV[6]: (optional) grace period in ms
- * - ARGV[7]: (optional) if present, the grace period is skipped where INFO is not permitted
+ * - ARGV[7]: (optional) if present, the grace period is skipped on a server that does not permit INFO
  *
- * Reply: the fencing token, which is the server time in µs; a {@link ContendedReply}; or a {@link GraceReply}.
+ * Reply: the fencing token, which is the server time in µs, or a {@link ContendedReply}, or a {@link GraceReply}.
  *
- * Postcondition: a caller that is granted has left the queue, and holds the lock for the TTL, or for the rest of its
- * lease if that is longer. A refusal is due to a holder or an earlier waiter, and its `expiresIn` is no later than the
- * lock expires for this caller. A refused caller is queued under its ticket, unless it has none or would join behind
- * too many waiters. After a refused poll, the queue has been swept if that was due, the first waiter cannot have the
- * lock yet, and the caller stands by if it is first for an exclusive lock and has passed a nonce.
+ * The script also sweeps the queue. Without sweeps, waiters that have stopped polling would pile up for as long as the
+ * lock is held. A sweep is due when the queue has at most SWEEP_INTERVAL_MS left to live, so it needs no timer:
+ *
+ * 1. The sweep extends the queue's expiry, and adds SILENT_MARK to the tickets of the first SWEEP_LIMIT waiters.
+ * 2. A waiter that polls writes its ticket again, which removes the mark.
+ * 3. The next sweep removes the waiters that still have the mark.
+ *
+ * Postconditions if the caller gets the lock:
+ *
+ * - The caller is no longer in the queue.
+ * - The caller holds the lock for the TTL. If it already had a lease with more time left, it keeps that time.
+ *
+ * Postconditions if the caller is refused:
+ *
+ * - The reason is a holder, or a waiter that is ahead of the caller.
+ * - `expiresIn` is no longer than the time until an expiry makes room for this caller.
+ * - The caller is queued under its ticket, unless it passed no ticket or would have joined behind too many waiters.
+ *
+ * Further postconditions if the refused caller passed a ticket:
+ *
+ * - The queue has been swept, if a sweep was due.
+ * - The first waiter cannot have the lock yet.
+ * - The caller is the standby, if it is the first waiter for an exclusive lock and has passed a nonce.
  */
 export const ACQUIRE = defineScript(`
 ${GRACE_PERIOD_HELPER}
@@ -295,12 +365,10 @@ local maxWaiters = willWait and tonumber(ARGV[5] or '')
 
 local SWEEP_INTERVAL_MS = ${SWEEP_INTERVAL_MS}
 local SWEEP_LIMIT = 1000
--- Tickets are integers below 2^52 (until the year 2112), so adding this is exact and keeps their order.
+-- Tickets are integers below 2^52 (until the year 2112), so adding 0.5 loses no precision and keeps their order.
 local SILENT_MARK = 0.5
 
--- Removes waiters that have stopped polling, which would otherwise pile up for as long as the lock is held. Each sweep
--- marks the front of the queue, a poll clears the mark, and the next sweep removes the waiters that still have it.
--- The queue's own expiry serves as the timer.
+-- Removes the waiters that have not polled since the previous sweep, and marks the others for the next sweep.
 local function sweepQueueIfDue()
     if redis.call('pttl', queueKey) > SWEEP_INTERVAL_MS then return end
     redis.call('pexpire', queueKey, 2 * SWEEP_INTERVAL_MS)
@@ -316,7 +384,7 @@ local function sweepQueueIfDue()
 end
 
 local function contended()
-    -- A semaphore has a permit as soon as its first lease expires.
+    -- A permit of a semaphore becomes free when the earliest lease expires, which can be before the lock key does.
     local waitsForPermit = lockValue == SHARED_VALUE and (sharedLimitOf(holderId) or 0) > 0
     local firstExpiry = waitsForPermit and redis.call('zrange', holdersKey, 0, 0, 'withscores')[2]
     local expiresIn = firstExpiry and math.max(firstExpiry - nowMs, 0) or redis.call('pttl', lockKey)
@@ -352,9 +420,10 @@ if remaining <= 0 then
     return reply
 end
 
--- Claiming a reservation sets the TTL. Any other request repeats an earlier one, and must not shorten the lease.
+-- The caller has either a reservation or the lock itself. Claiming a reservation replaces its expiry with the TTL. If
+-- the caller has the lock itself, this request repeats an earlier one, and must not shorten the lease.
 if hasReservation(holderId) then
-    -- The grant repeats this, but at maxmemory it must be the first write.
+    -- The function grant also runs this ZREM, but at maxmemory the ZREM must be the first write of the script.
     redis.call('zrem', queueKey, holderId)
     recordAcquisition(holderId)
 else
@@ -370,8 +439,8 @@ return nowMicros
 `);
 
 /**
- * Runs the commands of an uncontended {@link ACQUIRE}, and undoes the write before another client can see it. Its only
- * key is one that no lock can have.
+ * Checks that the server could grant a lock. It runs the commands of an uncontended {@link ACQUIRE}, and undoes the
+ * write before another client can see it. It takes a single key, whose name no lock can have.
  *
  * - ARGV[1], ARGV[2]: (optional) grace period, as ARGV[6] and ARGV[7] of {@link ACQUIRE}
  *
@@ -391,17 +460,21 @@ return 1
 `);
 
 /**
- * Transfers an exclusive lock to a new holder id.
+ * Transfers an exclusive lock to a new holder id. This implements `resume`.
  *
  * - ARGV[1]: previous holder id
  * - ARGV[2]: new holder id
  * - ARGV[3]: minimum TTL in ms
  * - ARGV[4], ARGV[5]: (optional) grace period, as ARGV[6] and ARGV[7] of {@link ACQUIRE}
  *
- * Reply: the new fencing token; 0 if the previous holder does not hold the lock; or a {@link GraceReply}.
+ * Reply: the new fencing token, or 0 if the previous holder does not hold the lock, or a {@link GraceReply}.
  *
- * Postcondition: if either id had a lease, the new one has it for no less time, and the previous one has no record in
- * acquiredKey. Otherwise, as for a reservation or a retained lock, and during the grace period, nothing has changed.
+ * Postconditions:
+ *
+ * - If either holder id had a lease, the new holder id now holds the lock for at least the rest of that lease. The
+ *   previous holder id has no record in acquiredKey.
+ * - If neither holder id had a lease, nothing has changed. A reservation or a retained lock does not count as a lease.
+ * - During the grace period, nothing has changed.
  */
 export const TRANSFER = defineScript(`
 ${GRACE_PERIOD_HELPER}
@@ -421,16 +494,21 @@ return nowMicros
 `);
 
 /**
- * Extends a lease. An exclusive holder passes only the lock key, unless it may also be in the queue.
+ * Extends a lease. An exclusive holder passes only the lock key. A shared holder passes all keys, and so does a holder
+ * that may still be in this server's wait queue, which happens with Redlock.
  *
  * - ARGV[1]: holder id
  * - ARGV[2]: minimum TTL in ms
- * - ARGV[3]: (optional) grace period in ms, during which the holder may reclaim a lock that the server has lost
+ * - ARGV[3]: (optional) grace period in ms. During it, the holder may reclaim a lock that the server has lost.
  *
  * Reply: 1, or 0 if the holder has lost the lock.
  *
- * Postcondition: a holder that had the lock, or could reclaim it, has it for the TTL or for as long as before,
- * whichever is longer. If it has passed all keys, it is not in the queue. Any other caller has gained nothing.
+ * Postconditions:
+ *
+ * - If the caller held the lock or could reclaim it, the caller now holds it for the TTL. If its lease had more time
+ *   left, it keeps that time.
+ * - If that caller has passed all keys, it is not in the queue.
+ * - Any other caller has gained nothing.
  */
 export const RENEW = defineScript(`
 -- Fast path: an exclusive lock.
@@ -452,19 +530,20 @@ local holderId, ttl = ARGV[1], tonumber(ARGV[2])
 redis.call('zremrangebyscore', holdersKey, 0, nowMs)
 local remaining = remainingTtl(holderId)
 if remaining <= 0 and not (mayReclaim() and canGrant(holderId)) then return 0 end
--- This also dequeues the holder. A stale snapshot or a Redlock node may list it as a waiter, and the claim of its
--- reservation would shorten the lease.
+-- This also removes the holder from the queue, where an old snapshot or a Redlock node may still list it. Otherwise the
+-- holder could later get a reservation, and claiming that reservation would shorten its lease.
 grant(holderId, math.max(ttl, remaining))
 return 1
 `);
 
 /**
- * Extends the acquiredKey, its only key, which the renewal of an exclusive lock does not pass.
+ * Extends the expiry of acquiredKey, which is the only key of this script. {@link RENEW} cannot do that for an
+ * exclusive holder that passes only the lock key.
  *
- * - ARGV[1]: holder id, which must still be listed
+ * - ARGV[1]: holder id
  * - ARGV[2]: minimum TTL in ms
  *
- * Postcondition: if the key lists the holder, it lasts for at least the TTL. Otherwise nothing has changed.
+ * Postcondition: if acquiredKey lists the holder, the key lasts for at least the TTL. Otherwise nothing has changed.
  */
 export const RENEW_ACQUIRED = defineScript(`
 if not redis.call('zscore', KEYS[1], ARGV[1]) then return 0 end
@@ -472,16 +551,20 @@ return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), tonu
 `);
 
 /**
- * Releases a lock, a reservation or a queue position, and hands the lock to the next waiters.
+ * Releases a lock, a reservation or a queue position, and passes the lock on to the next waiters.
  *
  * - ARGV[1]: holder id
- * - ARGV[2]: (optional) how much longer the key stays locked, in ms
- * - ARGV[3]: (optional) grace period in ms, during which the lock is not handed off
+ * - ARGV[2]: (optional) how much longer the lock is retained for `minHoldTime`, in ms
+ * - ARGV[3]: (optional) grace period in ms. During it, no waiter gets the lock.
  *
  * Reply: 1, or 0 if the holder did not hold the lock and could not have reclaimed it.
  *
- * Postcondition: nothing names this holder, unless the lock is retained, which it is for exactly the given time. Outside
- * the grace period, every waiter that can have the lock in its turn has been given a reservation or a handoff.
+ * Postconditions:
+ *
+ * - No key contains this holder id any more, unless the lock is retained.
+ * - A retained lock expires after exactly the given time.
+ * - Outside the grace period, every waiter whose turn it is, and for which the lock has room, has been given a
+ *   reservation or a handoff.
  */
 export const RELEASE = defineScript(
     `
@@ -500,10 +583,10 @@ redis.call('zrem', acquiredKey, holderId)
 
 local nonce, ttl, waiter = string.match(redis.call('get', standbyKey) or '', '^(%S+) (%d+) (.*)$')
 if waiter == holderId then
-    -- The caller may have been given a reservation since it stood by, and must not hand the lock to itself.
+    -- The caller is the standby. It may have a reservation by now, and must not hand the lock to itself.
     redis.call('del', standbyKey)
 elseif waiter and lockValue == holderId and retainFor == 0 and graceRemaining(ARGV[3]) <= 0 then
-    -- Hands an exclusive lock to the first waiter, if it stands by.
+    -- Handoff: grant the exclusive lock directly to the standby, provided that it is still first in the queue.
     local isFirst = waiter == redis.call('zrange', queueKey, 0, 0)[1]
     -- Clients ignore the empty message, which only finds out whether the waiter is dead.
     if isFirst and (not isLivenessDetectable(waiter) or notify(waiter, '')) then
@@ -515,12 +598,12 @@ elseif waiter and lockValue == holderId and retainFor == 0 and graceRemaining(AR
     end
 end
 
--- The caller is one of:
---   a waiter                       has left the queue
+-- What happens next depends on the caller:
+--   a waiter                       has already been removed from the queue, above
 --   a shared holder                leaves the set of holders, or stays in it for retainFor
---   an exclusive holder            deletes the key, or shortens its expiry to retainFor
---   the owner of a reservation     as a holder
---   none of these                  changes nothing: the release is late or repeated
+--   an exclusive holder            deletes the key, or sets its expiry to retainFor
+--   the owner of a reservation     is treated as a holder
+--   none of these                  has nothing to give up, because the release is late or repeated
 local wasHeld = remainingTtl(holderId) > 0
 local wasShared = redis.call('zrem', holdersKey, holderId) == 1
 if wasHeld and wasShared then
@@ -538,7 +621,7 @@ local nextWaiter = firstWaiter()
 -- A reservation during the grace period would keep the rightful holder from reclaiming the lock.
 if nextWaiter and graceRemaining(ARGV[3]) <= 0 then
     reserveForNextWaiters(RESERVATION_BATCH)
-    -- If it has to keep waiting, it must still learn that it is now first, or that the lock expires sooner.
+    -- A waiter that got no reservation must still learn that it is now first, or that the lock expires sooner.
     if (wasHeld or wasFirstWaiter) and nextWaiter == firstWaiter() then notify(nextWaiter) end
 end
 -- A holder that could still reclaim its lock after a restart has not lost it.
@@ -548,7 +631,10 @@ return wasHeld and 1 or 0
     { hasIdempotentReply: false },
 );
 
-/** `expiresIn` is -1 if the key has no expiry, and -2 if it does not exist. `acquiredAt` alternates ids and times. */
+/**
+ * The reply of {@link INSPECT}. `expiresIn` is -1 if the key has no expiry, and -2 if it does not exist. `acquiredAt`
+ * is a flat list of pairs: a holder id, followed by its score in acquiredKey.
+ */
 export type InspectReply = [
     expiresIn: number,
     waiters: number,
@@ -566,12 +652,13 @@ export type InspectReply = [
  */
 export const INSPECT = defineScript(`
 ${HELPERS}
--- Changes nothing, but a demoted primary rejects it. Its data may be stale, and would make resume refuse a job.
+-- This write changes nothing, but a primary that has been demoted rejects it. That is intended: its data may be stale,
+-- and could make resume refuse a job.
 redis.call('zrem', queueKey, '')
 local expiresIn, value = redis.call('pttl', lockKey), truncatedLockValue()
 local holders = expiresIn == -2 and {} or { value }
 if value == SHARED_VALUE then holders = redis.call('zrangebyscore', holdersKey, nowMs + 1, '+inf') end
--- Reservations sort before the waiters, and are not counted: their owners are among the holders, or unresponsive.
+-- Reservations sort before the waiters, and are not counted. Their owners are either listed as holders or unresponsive.
 local firstWaiters = redis.call('zrangebyscore', queueKey, 1, '+inf', 'limit', 0, ${MAX_LISTED_WAITERS})
 local waiters = firstWaiters[1] and redis.call('zcard', queueKey) - redis.call('zrank', queueKey, firstWaiters[1]) or 0
 return { expiresIn, waiters, holders, firstWaiters, redis.call('zrange', acquiredKey, 0, -1, 'withscores') }
