@@ -1,15 +1,18 @@
 import { monotonicNow, sleep, yieldToEventLoop } from '../../util/time';
 
 /**
- * Delays a release until the next grant is certain to get a greater fencing token.
+ * Delays a release until the next holder is certain to get a greater fencing token.
  *
- * A Redlock fencing token is the latest clock reading among the nodes that granted the lock. The next majority shares
- * at least one node with this one, but not necessarily the node whose clock is ahead. So the lock must stay held until
- * the clocks of all granting nodes have passed the token, like the commit wait in Spanner. With synchronized clocks,
- * this has almost always happened by the time of the release.
+ * A Redlock fencing token is the latest clock reading among the nodes that granted the lock. Suppose that nodes A and B
+ * grant it, and that the clock of A is 50 ms ahead, so the token comes from A. If the lock were released after 10 ms,
+ * and B and C granted it next, the new token could be lower than the old one.
+ *
+ * So the lock stays held until the clocks of all granting nodes have passed the token, like the commit wait in Spanner.
+ * The next majority includes at least one of those nodes, and therefore gets a greater token. If the clocks are
+ * synchronized, they have almost always passed the token by the time of the release, and there is no delay.
  */
 export class FencingBarrier {
-    /** The earliest release time of each grant on the monotonic clock, roughly in ascending order. */
+    /** The earliest time at which each lock may be released, on the monotonic clock. Roughly in ascending order. */
     readonly #releaseTimes = new Map<string, number>();
     #waitingReleases = 0;
 
@@ -27,7 +30,7 @@ export class FencingBarrier {
         this.#releaseTimes.set(grantId, releaseTime);
     }
 
-    /** Returns undefined if the grant may be released immediately. */
+    /** Resolves when the lock may be released. Returns undefined if it may be released immediately. */
     wait(grantId: string): Promise<void> | undefined {
         const releaseTime = this.#releaseTimes.get(grantId) ?? 0;
         return releaseTime > monotonicNow() ? this.#waitUntil(releaseTime) : undefined;
@@ -35,7 +38,8 @@ export class FencingBarrier {
 
     async #waitUntil(time: number): Promise<void> {
         this.#waitingReleases += 1;
-        // A timer takes at least 1 ms, and usually only microseconds are missing.
+        // The remaining time is usually only microseconds, and a timer takes at least 1 ms. So use a timer only for
+        // long waits.
         if (time > monotonicNow() + 1) await sleep(time - monotonicNow());
         while (time > monotonicNow()) await yieldToEventLoop();
         this.#waitingReleases -= 1;

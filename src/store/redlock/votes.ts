@@ -19,8 +19,10 @@ export function countVotes(votes: Votes<unknown, unknown>, kind: Vote<unknown>['
 }
 
 /**
- * Whether a majority agrees or all nodes have voted. A majority of mixed "no" votes and errors decides nothing, because
- * the remaining nodes may still show that a lock is definitely lost.
+ * Whether a majority has given the same kind of vote, or all nodes have voted.
+ *
+ * "No" votes and errors are not added up. For example, one of three nodes refuses a renewal and another fails. The
+ * renewal cannot succeed any more, but the third vote still tells whether the lock is definitely lost.
  */
 export function isDecided(votes: Votes<unknown, unknown>, nodeCount: number): boolean {
     return votes.size === nodeCount || VOTE_KINDS.some((kind) => countVotes(votes, kind) >= quorumOf(nodeCount));
@@ -34,9 +36,12 @@ export function errorsOf(votes: Votes<unknown, unknown>): Error[] {
 export interface Ballot<Node, Reply> {
     send(node: Node): Promise<Reply>;
     isYes(reply: Reply): boolean;
-    /** Their votes are awaited even if the outcome is already decided. */
+    /** The nodes whose votes are awaited even if the outcome is already decided. */
     readonly requiredNodes?: readonly Node[];
-    /** Whether a node is probably down. Once a majority has replied, its vote is not awaited even to break a tie. */
+    /**
+     * Whether a node is probably down. Once a majority has voted yes or no, the vote of such a node is not awaited,
+     * even if it could break a tie.
+     */
     hasFailed?(node: Node): boolean;
 }
 
