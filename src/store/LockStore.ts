@@ -6,34 +6,49 @@ export const NEW_TICKET = 0;
 /** How long a released lock is reserved for the next waiter. */
 export const RESERVATION_TTL_MS = 1000;
 
-/** How long a wait queue outlasts its last poll, at most. */
+/** A wait queue expires at most this long after its last poll. */
 export const QUEUE_TTL_MS = 60_000;
 
 /** How often a waiter at the front of the queue polls, in case a notification was lost. */
 export const POLL_INTERVAL_MS = 2000;
 
-/** Bounds the reply of `inspect`, however long the queue is. */
+/** `inspect` lists at most this many waiters, however long the queue is. */
 export const MAX_LISTED_WAITERS = 10;
 
 /**
  * Where locks are kept: one Redis deployment, several independent nodes (Redlock), or memory.
  *
- * The protocol: a client acquires a key for a TTL and may renew it. Contenders join a FIFO wait queue, which is
- * ordered by their tickets. A release reserves the key for the first waiter and notifies it, and the waiter claims the
- * reservation by calling `acquire` again. A notification only means "retry" and grants nothing, so it may be lost, late
- * or duplicated. If the first waiter has polled just before, the release skips that round trip with a handoff.
+ * A caller acquires a key for a TTL under a holder id, and may renew it. A busy key passes to the next caller like
+ * this:
  *
- * Every operation is atomic on each server. It is also idempotent, provided that the caller accepts no grant for a
- * holder id that it has released. Durations are in milliseconds.
+ * 1. The caller joins the key's FIFO wait queue, and is then a **waiter**. The queue is ordered by **tickets**, which
+ *    are readings of the store's clock.
+ * 2. The waiter **polls**: from time to time, it calls `acquire` again with the same holder id and ticket.
+ * 3. The holder releases the key. The store makes a **reservation**, which keeps the key for the first waiter for
+ *    {@link RESERVATION_TTL_MS}, and notifies that waiter.
+ * 4. The waiter claims the reservation with its next poll, and is then the holder.
+ *
+ * A notification only means "poll now" and grants nothing, so it may be lost, late or duplicated.
+ *
+ * Step 4 costs a round trip, which a Redis store can sometimes save. A first waiter that has just polled is called the
+ * **standby**. A release grants the lock directly to the standby, and sends it the fencing token. That is a
+ * **handoff**.
+ *
+ * A lock that is released before its `minHoldTime` has passed is **retained**: its key stays locked until that time.
+ *
+ * Every operation is atomic on each server. Every operation is also safe to repeat, on one condition: once a caller has
+ * released a holder id, it must not accept the lock under that id again. Durations are in milliseconds.
  */
 export interface LockStore {
     /** Identifies the store in messages. Contains no credentials. */
     readonly address: string;
 
-    /** Whether the store can currently tell that this client is alive from its subscription. */
+    /** Whether the store can currently tell if this client is alive, by checking that the client is subscribed. */
     readonly isLivenessDetectable: boolean;
 
-    /** Whether a store with a single connection has opened, and knows of no outage since its last recovery. */
+    /**
+     * Whether the store has opened and currently knows of no outage. Only a store with a single connection reports it.
+     */
     readonly isReachable?: boolean;
 
     /** How many of its servers can be unreachable while every key can still be locked. Defaults to 0. */
@@ -45,28 +60,36 @@ export interface LockStore {
     /** Connects. After a failure, the store keeps reconnecting until it is closed. */
     open(listener: StoreListener): Promise<void>;
 
-    /** @param listener the one that was passed to `open`, because several sessions can share a memory store */
+    /** @param listener the listener that was passed to `open`. Several sessions can share a memory store. */
     close(listener: StoreListener): void;
 
     /** Subscribes to the notifications for a client's waiters. Resolves after the first attempt, even if it failed. */
     subscribe(clientId: string): Promise<void>;
 
-    /** Probes the subscription in the background, after a waiter has polled without being notified. */
+    /** Checks in the background that the subscription works. Called when a waiter has polled without being notified. */
     checkSubscription(): void;
 
     /**
-     * @param ticket the ticket from an earlier reply, or {@link NEW_TICKET}. Without it, the caller is not queued.
+     * Acquires a key. If the key is busy, a caller with a ticket joins the wait queue, or keeps its position there.
+     *
+     * @param ticket the ticket from an earlier reply, or {@link NEW_TICKET}. Without a ticket, the caller is not
+     *   queued.
      * @param maxWaiters the caller does not join the queue behind this many waiters. If it is already queued, it stays.
      */
     acquire(key: string, holderId: string, ttl: number, ticket?: number, maxWaiters?: number): Promise<AcquireReply>;
 
     /**
-     * Returns the fencing token, once, if a release has granted the lock since the waiter's latest poll was refused. Such
-     * a handoff is a second, deferred reply to that poll, for the TTL that it requested. A notification announces it.
+     * Returns the fencing token if a handoff has granted the lock to this waiter since its latest poll was refused.
+     * Each handoff is returned only once. Call this when the waiter is notified.
+     *
+     * Treat the handoff as a second, delayed reply to that poll: the lock has the TTL that the poll requested.
      */
     takeHandoff?(key: string, holderId: string): number | undefined;
 
-    /** Reports the loss of a granted key as it happens. Only a memory store can: otherwise the next renewal reveals it. */
+    /**
+     * Calls `onLoss` at the moment when the holder loses the key. Only a memory store can do that. With Redis, the
+     * holder learns of a loss at its next renewal.
+     */
     observeLoss?(key: string, holderId: string, onLoss: () => void): void;
 
     /**
@@ -79,14 +102,17 @@ export interface LockStore {
     /**
      * Extends a lock to at least `ttl`. Never shortens it.
      *
-     * @param hasWaited whether the holder was queued, so that the store has a record of its grant to keep
+     * @param hasWaited whether the holder was queued. If so, the store has recorded when the holder got the lock, and
+     *   must extend that record too.
      * @returns false if the holder has lost the lock
      */
     renew(key: string, holderId: string, ttl: number, hasWaited?: boolean): Promise<boolean>;
 
     /**
-     * Releases a lock, a reservation or a position in the wait queue. After a transient error, the store keeps
-     * delivering the release in the background, ahead of any later request that it affects.
+     * Releases a lock, a reservation or a position in the wait queue.
+     *
+     * After a transient error, the promise rejects, but the store keeps retrying the release in the background. If the
+     * undelivered release is in the way of a later request of this client, the store delivers the release first.
      *
      * @returns whether the holder held the lock
      */
@@ -94,18 +120,21 @@ export interface LockStore {
 
     inspect(key: string): Promise<StoredLock>;
 
-    /** Finds the keys that match a Redis glob pattern and may be locked by one of our holders. */
+    /** Finds the keys that match a Redis glob pattern and may be locked by this library. Use `inspect` to be sure. */
     list(pattern: string): Promise<string[]>;
 
     /** Resolves if any free key could be granted now, and otherwise rejects as `acquire` would. Leaves no data. */
     checkHealth(): Promise<void>;
 }
 
-/** Gives up whatever one holder id has on one key. Times are on the monotonic clock. */
+/** A request to give up whatever one holder id has on one key. Times are on the monotonic clock. */
 export interface Release {
     readonly key: string;
     readonly holderId: string;
-    /** The holder requested nothing before this time. */
+    /**
+     * No request was made for this holder id before this time. If nothing has reached the server since, the release is
+     * skipped.
+     */
     readonly requestedAt: number;
     /** The key stays locked until then (`minHoldTime`). */
     readonly retainUntil: number;
@@ -113,17 +142,24 @@ export interface Release {
     readonly expiresAt: number;
     /** Undoes a transfer: the lock returns to this holder id, with its expiry unchanged, instead of becoming free. */
     readonly returnTo?: string | undefined;
-    /** The lock is another caller's. With Redlock, it counts as held if any node had it. */
+    /**
+     * Set if the lock belongs to another caller. With Redlock, such a release reports success if any node had the lock.
+     */
     readonly isForced?: true;
 }
 
-/** The release of another caller's lock. It is attempted once, because the holder may go on using its id. */
+/**
+ * Describes the release of another caller's lock. It is never retried. The holder does not know of the release and may
+ * go on using its holder id, so a late retry could remove a lock that the holder has obtained since.
+ */
 export function forcedRelease(key: string, holderId: string): Release {
     return { key, holderId, requestedAt: -Infinity, retainUntil: 0, expiresAt: 0, isForced: true };
 }
 
 export interface StoreListener extends ConnectionListener {
-    /** @param holderId the waiter that should retry. Undefined means all, because notifications may have been lost. */
+    /**
+     * @param holderId the waiter that should poll. If undefined, notifications may have been lost, and all should poll.
+     */
     onNotification(holderId?: string): void;
     /** A server answers polls, but its notifications do not arrive. Called for each such poll. */
     onNotificationsMissing?(address: string): void;
@@ -153,7 +189,7 @@ export interface Contended {
     readonly nextStep: NextStep;
     /** Orders the caller in the wait queue. Passing it with the next request keeps the caller's position. */
     readonly ticket: number;
-    /** When to poll if no notification arrives. */
+    /** How many milliseconds to wait before the next poll, if no notification arrives. */
     readonly retryIn: number;
     /** The value of the lock key, which may be application data. Undefined if the lock is shared. */
     readonly holderId: string | undefined;
@@ -165,13 +201,16 @@ export interface Contended {
 }
 
 export interface StoredLock {
-    /** Empty if the key is free. A foreign holder's entry is the raw value, which may be application data. */
+    /**
+     * Empty if the key is free. If another program has set the key, the entry is the raw value of the key, which may be
+     * application data.
+     */
     readonly holderIds: readonly string[];
     /** When each holder that had to wait was granted the lock, in ms since the epoch. The others have no entry. */
     readonly acquiredAt: ReadonlyMap<string, number>;
     /** 0 if the key is free, Infinity if it has no expiry. */
     readonly expiresIn: number;
-    /** A waiter that has a reservation counts as a holder instead. */
+    /** The number of waiters. A waiter that has a reservation counts as a holder instead. */
     readonly waiters: number;
     /** The holder ids of up to {@link MAX_LISTED_WAITERS} waiters, in queue order. */
     readonly firstWaiterIds: readonly string[];

@@ -1,21 +1,23 @@
 /*
- * A holder id identifies one acquisition, which ends for good with its release. It is the value of the lock key, so
- * `redis-cli GET` shows who holds a lock:
+ * A holder id identifies one acquisition of a lock, and is never used again after its release. It is the value of the
+ * lock key, so `redis-cli GET` shows who holds a lock:
  *
  *     web-1:42:9f86d081884c7d65:17~+3;at=1767225600000;resumed;trace=4bf92f35;owner=job 7
  *
  *     web-1:42:9f86d081884c7d65   client id: host, pid and a random number per session
  *     17                          sequence number
- *     ~                           (optional) PUBLISH cannot tell whether this client is alive
+ *     ~                           (optional) the client may be alive even if its channel has no subscriber
  *     +3                          (optional) a semaphore with 3 permits; +0 is a shared lock
  *     at                          when the lock was requested, in ms since the epoch, by the client's clock
  *     resumed                     (optional) the lock was taken over with `resume`
  *     trace                       (optional) the trace id, truncated and percent-encoded
  *     owner                       (optional) the caller's token. It comes last, so it needs no escaping
  *
- * The Lua scripts read the client id and the flags from the part before the first semicolon, which contains no caller
- * input. A later version may add attributes, `;name` or `;name=value`, anywhere between that part and the owner. So
- * every reader skips those that it does not know.
+ * The Lua scripts read the client id and the flags `~` and `+` from the part before the first semicolon. That part
+ * contains no text from the caller.
+ *
+ * A later version may add attributes of the form `;name` or `;name=value`, anywhere between that part and the owner. So
+ * code that reads a holder id must skip the attributes that it does not know.
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
@@ -47,11 +49,11 @@ export const MAX_HOLDER_ID_BYTES = 2048;
 /** Trace ids come from HTTP headers, so their length is not under the application's control. */
 const MAX_TRACE_ID_LENGTH = 128;
 
-/** The numbers are limited to what a client can write. */
+/** The pid and the number of permits are limited to as many digits as a real client can write. */
 const HOLDER_ID_PATTERN =
     /^(([\w.-]*):(\d{1,10}):[0-9a-f]{16}):\d+(~)?(?:\+(\d{1,16}))?((?:;(?!owner=)[\w.-]+(?:=[^;]*)?)+)(?:;owner=(.*))?$/s;
 
-/** A longer number may not be a valid date. */
+/** Accepts at most 15 digits, because a longer number may not be a valid date. */
 const AT_ATTRIBUTE = /;at=(\d{1,15})(?:;|$)/;
 const RESUMED_ATTRIBUTE = /;resumed(?:;|$)/;
 const TRACE_ATTRIBUTE = /;trace=([^;]*)/;
@@ -59,10 +61,12 @@ const TRACE_ATTRIBUTE = /;trace=([^;]*)/;
 let sequence = 0;
 
 /**
- * Two clients with one id would create equal holder ids, and Redis would take the request of one for a repetition of
- * the other's, and grant it. Processes that are restored from one VM snapshot share their host, their pid and the state
- * of the random generator. So the id is drawn only when a session opens, and includes the clocks, of which the monotonic
- * one has a resolution below a microsecond.
+ * Creates the id of a session. The id must be unique, because two clients with the same id could create the same holder
+ * id. Redis would take the request of the second client for a repetition of the first, and both would hold the lock.
+ *
+ * Random bytes alone are not enough. Processes that are restored from the same VM snapshot share their host name, their
+ * pid and the state of the random generator. So the id is created only when a session opens, and it also depends on
+ * both clocks. The monotonic clock has a resolution below a microsecond.
  */
 export function createClientId(): string {
     const hash = createHash('sha256').update(randomBytes(16)).update(`${monotonicNow()} ${wallClockNow()}`);
@@ -104,7 +108,7 @@ export function parseHolderId(value: string): ParsedHolderId | undefined {
     };
 }
 
-/** How many holders the lock of this holder admits. A foreign holder is exclusive. */
+/** How many holders the lock of this holder admits. A value that is not a holder id counts as an exclusive lock. */
 export function permitsOf(holderId: string): number {
     return parseHolderId(holderId)?.permits ?? 1;
 }
@@ -118,6 +122,7 @@ export function sequenceOf(holderId: string): string {
 function encodeTraceId(traceId: string): string {
     // encodeURIComponent throws on an unpaired surrogate, which truncation can produce.
     const encoded = encodeURIComponent(traceId.slice(0, MAX_TRACE_ID_LENGTH).replace(/\p{Surrogate}/gu, '?'));
-    // It also leaves these characters, which have a meaning in the shell into which an operator pastes a holder id.
+    // Operators paste holder ids into a shell, so also encode the shell characters that encodeURIComponent leaves
+    // alone.
     return encoded.replace(/[!'()*~]/g, (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`);
 }

@@ -9,7 +9,10 @@ export class MemoryConnection implements LockStore {
     readonly #store: MemoryStore;
     readonly #prefix: string;
     #listener: StoreListener | undefined;
-    /** They are delivered as the outage ends, so that a test does not have to wait for a retry. */
+    /**
+     * The releases made during an outage. They are delivered as soon as it ends, so that a test need not wait for a
+     * retry.
+     */
     readonly #pendingReleases: Release[] = [];
 
     constructor(store: MemoryStore, prefix: string) {
@@ -66,7 +69,7 @@ export class MemoryConnection implements LockStore {
     release(release: Release): Promise<boolean> {
         const { outage } = this.#store;
         if (outage === undefined) return this.#store.release({ ...release, key: this.#prefix + release.key });
-        // No request of this holder has reached the store.
+        // The holder made its first request during the outage, so there is nothing to release.
         if (release.requestedAt > outage.startedAt) return Promise.resolve(false);
         if (release.expiresAt > monotonicNow()) this.#pendingReleases.push(release);
         return Promise.reject(outage.error);
@@ -85,7 +88,7 @@ export class MemoryConnection implements LockStore {
         return this.#failure() ?? this.#store.checkHealth();
     }
 
-    /** Returns undefined unless the store has an outage. */
+    /** Returns a rejected promise during an outage, and undefined otherwise. */
     #failure(): Promise<never> | undefined {
         const { outage } = this.#store;
         return outage && Promise.reject(outage.error);

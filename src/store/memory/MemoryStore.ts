@@ -6,7 +6,7 @@ import { permitsOf } from '../holderId';
 import { MAX_LISTED_WAITERS, NEW_TICKET, RESERVATION_TTL_MS } from '../LockStore';
 import type { AcquireReply, Release, StoredLock, StoreListener } from '../LockStore';
 
-/** Unused keys are removed whenever the number of keys has doubled, but not below this number. */
+/** Unused keys are removed whenever the number of keys has doubled, but only if there are more keys than this. */
 const MIN_SWEEP_THRESHOLD = 1000;
 
 interface MemoryLock {
@@ -22,7 +22,9 @@ interface MemoryLock {
     readonly lossObservers: Map<string, () => void>;
     /** The ticket of each waiter, in ascending order. */
     queue: Map<string, number>;
-    /** The greatest ticket that has waited. A lower one requires sorting the queue. */
+    /**
+     * The greatest ticket that has joined the queue. If a waiter joins with a lower ticket, the queue must be sorted.
+     */
     lastTicket: number;
 }
 
@@ -66,8 +68,9 @@ export class MemoryStore {
     #outage: Outage | undefined;
 
     /**
-     * Takes a lock away from all its holders, and passes it to the next waiter. Unlike with Redis, the holders learn of
-     * it before this method returns: their signals abort with `LOCK_LOST`, and a leader's term ends.
+     * Takes a lock away from all its holders, and passes it to the next waiter. Use it to test how your code handles a
+     * lost lock. Unlike with Redis, the holders learn of the loss before this method returns: their signals abort with
+     * `LOCK_LOST`, and an elected leader stops being the leader.
      *
      * @param key the name that the lock would have in Redis, including `options.key_prefix`
      * @returns false if the key was not locked
@@ -85,10 +88,12 @@ export class MemoryStore {
     }
 
     /**
-     * Cuts all clients off until {@link MemoryStore.endOutage}, as if Redis were unreachable. Idempotent.
+     * Cuts all clients off until {@link MemoryStore.endOutage}, as if Redis were unreachable. Does nothing if an outage
+     * has already started.
      *
-     * Every request, and `open`, fails at once with a transient `CONNECTION_FAILED`. Waiting calls and elections retry,
-     * and a lease lasts until its deadline. The store keeps its locks, which go on expiring.
+     * During the outage, `open` and every request fail at once with a transient `CONNECTION_FAILED`. Waiting calls and
+     * elections keep retrying. A lease cannot be renewed, but stays valid until its deadline. The store keeps its
+     * locks, and they expire as usual.
      */
     startOutage(): void {
         if (this.#outage !== undefined) return;
@@ -254,7 +259,9 @@ export class MemoryStore {
         this.#sweepThreshold = Math.max(MIN_SWEEP_THRESHOLD, 2 * this.#locks.size);
     }
 
-    /** @param ticket undefined for a caller that only passes through the queue */
+    /**
+     * @param ticket undefined for a caller that will not wait. It is queued briefly, so that it overtakes no waiter.
+     */
     #enqueue(lock: MemoryLock, holderId: string, ticket: number | undefined): void {
         const position = ticket === undefined || ticket === NEW_TICKET ? this.#nextTimestamp() : ticket;
         lock.queue.set(holderId, position);
@@ -262,7 +269,7 @@ export class MemoryStore {
         else if (ticket !== undefined) lock.lastTicket = position;
     }
 
-    /** Must follow the removal of a holder. */
+    /** Passes the lock on to the next waiters. Call it after removing a holder. */
     #passOn(key: string, lock: MemoryLock): void {
         this.#reserveForNextWaiters(lock);
         const [nextWaiter] = lock.queue.keys();
@@ -300,7 +307,7 @@ function removeExpiredHolders(lock: MemoryLock): void {
     for (const [holderId, expiry] of lock.expiries) if (expiry <= now) removeHolder(lock, holderId);
 }
 
-/** Returns whether it held the lock. */
+/** Returns whether the holder held the lock. */
 function removeHolder(
     { expiries, acquiredAt, reserved, retained, lossObservers }: MemoryLock,
     holderId: string,
@@ -321,7 +328,9 @@ function extend({ expiries }: MemoryLock, holderId: string, ttl: number): void {
     expiries.set(holderId, Math.max(expiries.get(holderId) ?? 0, monotonicNow() + ttl));
 }
 
-/** How many waiters precede this one. It takes constant time for the two that poll most: the first, and a newcomer. */
+/**
+ * How many waiters are ahead of this one. It takes constant time for the first and the last waiter, which poll most.
+ */
 function positionOf({ queue, lastTicket }: MemoryLock, holderId: string): number {
     if (queue.get(holderId) === lastTicket) return queue.size - 1;
     let position = 0;

@@ -3,10 +3,16 @@ import { serverError } from '../../errors';
 import { monotonicNow } from '../../util/time';
 import type { StorePolicy } from './StorePolicy';
 
-/** Long enough for auto-renewing holders to reconnect after a restart and learn that their locks are gone. */
+/**
+ * The hold-off: the short grace period that applies if `options.grace_period` is not set. It is long enough for
+ * auto-renewing holders to reconnect after a restart and learn that their locks are gone.
+ */
 const RESTART_HOLD_OFF_MS = 2000;
 
-/** The hold-off can only matter for this long after a reconnect, given that uptime is reported in whole seconds. */
+/**
+ * For how long after a reconnect the client asks the server to check its uptime. After that time, the hold-off must be
+ * over. The extra second is needed because Redis reports its uptime in whole seconds.
+ */
 const HOLD_OFF_WINDOW_MS = RESTART_HOLD_OFF_MS + 1000;
 
 /** The trailing script arguments that make a server with too little uptime refuse a grant. */
@@ -16,8 +22,13 @@ export type GraceArguments =
 /**
  * Decides how long a restarted server must have been up before this client takes a lock from it.
  *
- * A server that restarted may have lost locks that are still held. `options.grace_period` waits until all of them have
- * expired or been reclaimed. Without it, a client that witnessed the outage still holds off briefly.
+ * A server that has restarted may have lost locks whose holders are still working. If it granted those keys at once,
+ * they would have two holders. There are two levels of protection:
+ *
+ * - With `options.grace_period`, the server grants nothing until it has been up for that long. By then, each lost lock
+ *   has either expired or been **reclaimed**, which means that a renewal by its holder has recreated the key.
+ * - Without the option, a client that has seen the connection drop still waits until the server has been up for
+ *   {@link RESTART_HOLD_OFF_MS}. This is only a best effort, because other clients may not have seen the outage.
  */
 export class GracePeriod {
     readonly #settings: Settings;
@@ -30,7 +41,7 @@ export class GracePeriod {
         this.#policy = policy;
     }
 
-    /** Whether a connection is down, or has returned so recently that it may lead to a new server process. */
+    /** Whether a connection is down, or was restored so recently that the server may have only just started. */
     get mayHaveRestarted(): boolean {
         return this.#outages > 0 || (this.#holdOffUntil > 0 && monotonicNow() < this.#holdOffUntil);
     }

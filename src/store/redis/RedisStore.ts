@@ -37,20 +37,23 @@ const MAX_POLL_INTERVAL_MS = 10_000;
 /** A transfer never shortens a lock, so this TTL leaves its expiry unchanged. */
 const KEEP_EXPIRY_MS = 1;
 
-/** A fencing token, a nonce and a holder id. Any other message is a holder id alone. */
+/** A handoff message is `<fencing token> <nonce> <holder id>`. An ordinary notification is only a holder id. */
 const HANDOFF_MESSAGE = /^(\d+) (\S+) (.*)$/s;
 
 const SCAN_BATCH_SIZE = 1000;
 
-/** Follows the key prefix. The marker keeps it apart from every lock. */
+/** The key of the health check, without the key prefix. No lock can have this name, because it contains the marker. */
 const HEALTH_KEY = `${RESERVED_MARKER}:health`;
 
-/** A reply that an undelivered release may have caused. Without a holder id, that can be any release of the key. */
+/**
+ * A negative reply, which may be due to a release that this client has not delivered yet. `holderId` is the holder that
+ * was in the way. If it is unknown, any release of the key may be the cause.
+ */
 interface Refusal {
     readonly holderId?: string | undefined;
 }
 
-/** A poll that a release may answer with a handoff, by quoting its nonce. */
+/** A poll that may still be answered by a handoff (see {@link LockStore}). The handoff must quote the poll's nonce. */
 interface Standby {
     readonly key: string;
     readonly nonce: string;
@@ -65,7 +68,10 @@ export class RedisStore implements LockStore {
     readonly #policy: StorePolicy;
     readonly #gracePeriod: GracePeriod;
     readonly #releases: ReleaseQueue;
-    /** The latest poll of each holder id, which waits for one key at a time, until it has the lock or leaves the queue. */
+    /**
+     * The latest poll of each waiter, by holder id. One entry is enough, because a holder id waits for one key at a
+     * time. The entry is removed when the waiter gets the lock or leaves the queue.
+     */
     readonly #standbys = new Map<string, Standby>();
     #listener: StoreListener | undefined;
 
@@ -157,7 +163,7 @@ export class RedisStore implements LockStore {
         const send = (): Promise<unknown> => this.#connection.runReplicated(RENEW, keys, args, isSuccess);
         const renewal = this.#sendAndReconcile(key, holderId, send, refusalIfZero);
         if (hasWaited && keys !== allKeys) {
-            // It only serves `inspect`, so a failure does not matter.
+            // Also extend the record of when the holder got the lock. Only `inspect` needs it, so a failure is ignored.
             this.#connection.run(RENEW_ACQUIRED, allKeys.slice(-1), [holderId, ttl]).catch(() => undefined);
         }
         return (await renewal) === 1;
@@ -199,11 +205,14 @@ export class RedisStore implements LockStore {
     }
 
     /**
-     * Sends a request at once. If it is refused while an earlier release of its key by this client is still undelivered,
-     * as after an outage, delivers that release and sends the request again.
+     * Sends a request, and makes sure that it is not refused because of a lock that this client has already released.
+     *
+     * For example, a release fails during an outage and waits for its retry. Redis recovers, and the client requests
+     * the same key before that retry. Redis refuses, because it still has the old lock. This method then delivers the
+     * release, and sends the request once more.
      *
      * @param holderId the holder whose lock the request can create or extend, if any
-     * @param refusalOf returns undefined for a reply that no missing release could change, such as a grant
+     * @param refusalOf returns undefined for a reply that no undelivered release could have caused, such as a success
      */
     async #sendAndReconcile<Reply>(
         key: string,
@@ -247,13 +256,15 @@ export class RedisStore implements LockStore {
         if (nonce !== undefined && !mayBeHandedOff) this.#standbys.delete(holderId);
         if (typeof reply !== 'number') {
             if (reply[0] === 'grace') throw this.#gracePeriodError(key, reply);
-            // The reply rules out an outage of this server as the cause, but not that of another Cluster node.
+            // This server has just replied, so it is not down. But the subscription may be on another Cluster node that
+            // is down, so report missing notifications only if no outage is known.
             if (this.#connection.hasSubscriptionFailed && this.#connection.isReachable) {
                 this.#listener?.onNotificationsMissing?.(this.address);
             }
             return this.#toContended(reply, ticket !== undefined);
         }
-        // If the connection dropped while the request was in flight, a restarted server may have granted it.
+        // If the connection dropped while the request was in flight, a restarted server may have granted the lock
+        // without checking its uptime. Send the request again, this time with that check.
         if (grace.length === 0 && this.#gracePeriod.mayHaveRestarted)
             return this.#sendAcquire(key, holderId, ttl, ticket, maxWaiters);
         return { status: 'granted', fencingToken: reply };
@@ -281,7 +292,7 @@ export class RedisStore implements LockStore {
         return this.#connection.run(RELEASE, this.#keysFor(key), args);
     }
 
-    /** Resolves to the fencing token, or 0. */
+    /** Resolves to the new fencing token, or to 0 if the previous holder does not hold the lock. */
     async #sendTransfer(key: string, previousHolderId: string, holderId: string, ttl: number): Promise<number> {
         const keys = this.#keysFor(key);
         const args = [previousHolderId, holderId, ttl, ...this.#gracePeriod.grantArguments()];
@@ -304,14 +315,14 @@ export class RedisStore implements LockStore {
     #toContended([status, ticket, position, pttl, value]: ContendedReply, isQueued: boolean): Contended {
         const holderId = exclusiveHolderOf(value);
         if (status === 'full') return { status: 'contended', nextStep: 'give-up', ticket, holderId, retryIn: 0 };
-        // A foreign holder does not notify the first waiter when it releases.
+        // A foreign holder is another program that has set the key. It notifies nobody when it deletes the key.
         const isBehindForeignHolder = position === 0 && holderId !== undefined && parseHolderId(holderId) === undefined;
         const expectsNotification = this.#connection.isSubscribed && !isBehindForeignHolder;
         const pollInterval = expectsNotification ? POLL_INTERVAL_MS : this.#settings.retry_timeout;
-        // An expiry sends no notification either.
+        // Nobody is notified when a lock expires either, so poll just after the expiry.
         const untilExpiry = pttl < 0 ? Infinity : pttl + 1;
         const retryIn = Math.min(pollInterval, untilExpiry) + position * POLL_DELAY_PER_POSITION_MS;
-        // With a fixed limit, all waiters far back in a long queue would poll at the same moment.
+        // The upper limit is random. Otherwise all waiters far back in a long queue would poll at the same moment.
         const limit = Math.round((MAX_POLL_INTERVAL_MS * (1 + Math.random())) / 2);
         return {
             status: 'contended',
@@ -323,7 +334,12 @@ export class RedisStore implements LockStore {
         };
     }
 
-    /** Returns the nonce for a poll, which replaces the previous one. It is noted now, because a handoff can overtake the reply. */
+    /**
+     * Creates the nonce for a new poll, and invalidates the nonce of the waiter's previous poll. Returns undefined if
+     * the client accepts no handoff at present.
+     *
+     * The nonce is stored before the poll is sent, because the handoff can arrive before the reply to the poll does.
+     */
     #standBy(key: string, holderId: string): string | undefined {
         this.#standbys.delete(holderId);
         if (!this.#acceptsHandoff()) return undefined;
@@ -333,12 +349,16 @@ export class RedisStore implements LockStore {
         return nonce;
     }
 
-    /** Every message notifies its waiter. One that quotes the nonce of that waiter's latest poll is also a handoff. */
+    /**
+     * Notifies the waiter that a message names. If the message quotes the nonce of that waiter's latest poll, it is a
+     * handoff, and its fencing token is stored for `takeHandoff`.
+     */
     #onMessage(message: string | undefined): void {
         const [, fencingToken, nonce, holderId = message] = HANDOFF_MESSAGE.exec(message ?? '') ?? [];
         const standby = this.#standbys.get(holderId ?? '');
         if (standby !== undefined && standby.nonce === nonce) {
-            // Only the first counts, because it reveals the nonce to whoever can read the channel.
+            // Keep the first token. The handoff reveals the nonce to every subscriber, so a later message could be
+            // forged.
             if (this.#acceptsHandoff()) standby.fencingToken ??= Number(fencingToken);
             else this.#standbys.delete(holderId ?? '');
         }
@@ -346,8 +366,16 @@ export class RedisStore implements LockStore {
     }
 
     /**
-     * A handoff is acknowledged by no replica and comes from a single server. Around a reconnect, that may be one that
-     * has been replaced, so this is checked when a poll is sent, when it returns, and when the handoff arrives.
+     * Whether this client can trust a handoff at present. It cannot in these cases:
+     *
+     * - With `options.replicas`, because no replica acknowledges a handoff.
+     * - With Redlock, because a handoff comes from a single node.
+     * - Without a subscription, because the message would not arrive.
+     * - During an outage or shortly after a reconnect, because the message may come from a server that has been
+     *   replaced.
+     *
+     * The connection can drop at any moment. So this is checked three times: when a poll is sent, when its reply
+     * arrives, and when the handoff arrives.
      */
     #acceptsHandoff(): boolean {
         if (this.#settings.replicas > 0 || !this.#policy.allowsHandoff) return false;
@@ -364,7 +392,7 @@ function isSuccess(reply: unknown): boolean {
     return typeof reply === 'number' && reply > 0;
 }
 
-/** TRANSFER and RENEW do not say what made them fail. */
+/** TRANSFER and RENEW refuse with a plain 0, so the refusal cannot name the holder that was in the way. */
 function refusalIfZero(reply: unknown): Refusal | undefined {
     return reply === 0 ? {} : undefined;
 }

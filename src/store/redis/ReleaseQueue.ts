@@ -8,26 +8,34 @@ import { sequenceOf } from '../holderId';
 import type { Release } from '../LockStore';
 
 /**
- * How far a replica is assumed to lag at most. A longer time would cover more failovers, but each reconnect of a fleet
- * sends Redis the releases of this period again, and that often hits a primary which has just been promoted.
+ * How far a replica is assumed to lag at most. After a reconnect, the client repeats the releases that it delivered in
+ * this period before the outage. A longer period would cover more failovers. But all clients repeat their releases at
+ * the same time, often to a primary that has only just been promoted, so it would also add load at a bad moment.
  */
 const MAX_REPLICATION_LAG_MS = 5000;
 
-/** Limits the memory and the repeated releases of a very busy client. */
+/** How many delivered releases are remembered. This limits how many a very busy client stores and repeats. */
 const RECENT_RELEASE_COUNT = 1000;
 
-/** An acquire, transfer, renewal or inspection. */
+/** A request other than a release: an acquire, a transfer, a renewal or an inspection. */
 export interface PendingRequest {
     readonly key: string;
     readonly holderId: string | undefined;
-    /** That of the next release. */
+    /** The sequence number that the next release will get. Releases with a lower number began before this request. */
     readonly sequence: number;
-    /** Noted at the start, because a release that is retried can finish before this request's reply is read. */
+    /**
+     * The releases of this key that were undelivered when the request began, up to `RETRY_BATCH_SIZE`. They are
+     * recorded at that moment, because a retry can deliver one of them before the reply to this request is read.
+     */
     readonly earlierReleases: readonly PendingRelease[];
-    /** One that has `failed` may still be on its way to the server, behind a release that was sent before it failed. */
+    /**
+     * A `failed` request got no usable reply, so the server may have run it, even after a release that was sent later.
+     */
     status: 'unsettled' | 'answered' | 'failed';
     node: ListNode<PendingRequest> | undefined;
-    /** Present if a release has overtaken the request, and waits for its end. */
+    /**
+     * Callbacks to run when the request ends. Each belongs to a release that has overtaken it and must be sent again.
+     */
     onEnd: (() => void)[] | undefined;
 }
 
@@ -47,39 +55,42 @@ interface DeliveredRelease {
 }
 
 /**
- * Delivers the releases, rollbacks and transfers back of one connection, through any outage. Nothing else retries them.
+ * Delivers the releases of one connection, and retries them through an outage until their keys must have expired. That
+ * includes the rollback of a failed acquisition and the undoing of a transfer. No other class retries a release.
  *
- * Every operation is sent at once, and normally they take effect in that order. But one that fails or is resent can be
- * overtaken, which matters in two cases:
+ * Releases and other requests are all sent at once, and normally take effect in the order in which they were sent. But
+ * an operation that fails or is resent can be overtaken by a later one. That matters in two cases:
  *
- * - **A request has overtaken a release,** and was refused because of it. So the store has the release delivered, and
- *   sends the request again.
- * - **A release has overtaken a request of its own holder,** which could recreate or extend the lock. So the release is
- *   sent again once that request has settled.
+ * - **A request overtakes a release.** For example, a release waits for its retry, and a new request for the same key
+ *   is refused because the old lock still exists. The store then calls `deliverBefore`, and sends the request again.
+ * - **A release overtakes a request of the same holder.** For example, an acquire is resent after its rollback has run,
+ *   and creates a lock that nobody uses. So the queue sends the release again once that request has settled.
  *
- * A release is never in flight twice. Otherwise the original could find the key gone, and report a loss.
+ * The queue never has two attempts of one release in flight. If the second attempt ran first, the original attempt
+ * would find the key gone, and wrongly report that the holder had lost the lock.
  */
 export class ReleaseQueue {
     readonly #send: (release: Release) => Promise<unknown>;
     readonly #mayHaveRunSince: (time: number) => boolean;
-    /** By key and holder id. */
+    /** The unsettled requests, by key and holder id. */
     readonly #requests = new ListTable<PendingRequest>();
-    /** By key. */
+    /** The undelivered releases, by key. */
     readonly #releases = new ListTable<PendingRelease>();
     #sequence = 0;
     readonly #retries = new RetryScheduler();
     /** A ring buffer of delivered releases. */
     readonly #recent: DeliveredRelease[] = [];
     #deliveredCount = 0;
-    /** For each server that has an outage, the delivered releases that its successor may lack. */
+    /** For each server that has an outage, the delivered releases that may be lost if a replica takes its place. */
     readonly #atRisk = new Map<string, Set<Release>>();
-    /** Those of the recent releases that are being repeated. */
+    /** The releases that were delivered before an outage, and that `repeatAtRisk` has queued again. */
     readonly #repeating = new Set<Release>();
     #isClosed = false;
 
     /**
      * @param send makes one attempt, and resolves to a truthy reply if the holder held the lock
-     * @param mayHaveRunSince whether the server may have run a settled request that began since a monotonic time
+     * @param mayHaveRunSince whether the server may have run any request that began after the given monotonic time. It
+     *   need not consider unsettled requests, which the queue tracks itself.
      */
     constructor(send: (release: Release) => Promise<unknown>, mayHaveRunSince: (time: number) => boolean) {
         this.#send = send;
@@ -103,7 +114,8 @@ export class ReleaseQueue {
     }
 
     /**
-     * Notes the position of any other request for a key among the releases, until {@link ReleaseQueue.endRequest}.
+     * Starts tracking a request that is not a release, so that the queue can tell which releases began before and after
+     * it. Call {@link ReleaseQueue.endRequest} when the request has settled.
      *
      * @param holderId the holder whose lock the request can create or extend, if any
      */
@@ -135,7 +147,7 @@ export class ReleaseQueue {
      * @param blocker the holder that the refusal names, if any
      */
     mayHaveOvertaken({ earlierReleases }: PendingRequest, blocker: string | undefined): boolean {
-        // A full batch does not list all releases.
+        // If the list has reached its limit, it may be incomplete, and the blocker's release may be missing from it.
         if (blocker === undefined || earlierReleases.length === RETRY_BATCH_SIZE) return earlierReleases.length > 0;
         return earlierReleases.some(({ release }) => release.holderId === blocker);
     }
@@ -148,9 +160,10 @@ export class ReleaseQueue {
     }
 
     /**
-     * Notes the releases that a lost server may have confirmed without replicating them. After a failover, the new
-     * primary would have their grants, and keep the keys until they expire. They are selected now, so that the length
-     * of the outage does not matter.
+     * Records the releases that an unreachable server may have confirmed but not replicated. After a failover, the new
+     * primary would still have those locks, and their keys would stay locked until they expire.
+     *
+     * The releases are selected when the outage begins, so it does not matter how long the outage lasts.
      *
      * @param lastSeenAt when the server was last known to be alive, on the monotonic clock
      * @param servedKey whether a key was on that server
@@ -163,7 +176,10 @@ export class ReleaseQueue {
         }
     }
 
-    /** Sends the releases that {@link ReleaseQueue.noteAtRisk} has noted again, once the server's outage has ended. */
+    /**
+     * Repeats the releases that {@link ReleaseQueue.noteAtRisk} has recorded. Call it when the server's outage has
+     * ended.
+     */
     repeatAtRisk(server: string): void {
         const atRisk = this.#atRisk.get(server) ?? [];
         this.#atRisk.delete(server);
@@ -192,7 +208,9 @@ export class ReleaseQueue {
             else this.#finish(pending);
             throw error;
         }
-        // In the same tick as the reply. A request whose reply came just before may still count, which does no harm.
+        // An earlier request of this holder that has not been answered may run after the release. In that case, the
+        // release is sent again. This check must run in the same tick as the reply to the release. It may include a
+        // request whose reply has only just arrived, which merely causes one unnecessary release.
         const overtaken = earlierRequests.filter(({ status }) => status !== 'answered');
         if (overtaken.length > 0) {
             const ends = overtaken
@@ -201,7 +219,8 @@ export class ReleaseQueue {
             pending.sending = Promise.all(ends).then(() => this.#attempt(pending));
             pending.sending.catch(() => undefined);
         } else {
-            // A repeated release that has found its lock is a new write, which the next failover can lose too.
+            // Remember the release, in case a failover loses it. A repeated release is remembered again only if it
+            // found the lock, because only then was it a new write.
             if (wasHeld || !this.#repeating.has(release)) {
                 this.#recent[this.#deliveredCount++ % RECENT_RELEASE_COUNT] = { release, deliveredAt: monotonicNow() };
             }
@@ -224,7 +243,10 @@ export class ReleaseQueue {
         });
     }
 
-    /** If no request of the holder can have run, there is nothing to release. That keeps a long outage from piling up. */
+    /**
+     * Whether there may be anything to release. There is nothing if no request of the holder can have reached the
+     * server. Dropping such releases keeps them from piling up during a long outage.
+     */
     #mayHaveEffect(pending: PendingRelease): boolean {
         return this.#mayHaveRunSince(pending.release.requestedAt) || this.#requestsBefore(pending).length > 0;
     }

@@ -1,4 +1,4 @@
-/** The parts of the protocol that differ between a Redis deployment that decides alone, and one that only votes. */
+/** The parts of the protocol that differ between an ordinary Redis deployment and one node of a Redlock. */
 export interface StorePolicy {
     /** Whether a release may grant the lock to the first waiter. */
     readonly allowsHandoff: boolean;
@@ -10,7 +10,7 @@ export interface StorePolicy {
     readonly graceErrorCode: 'CONNECTION_FAILED' | 'NO_QUORUM';
 }
 
-/** For a deployment that decides alone. */
+/** The policy of every topology except Redlock. */
 export const DEFAULT_POLICY: StorePolicy = {
     allowsHandoff: true,
     allowsReclaim: true,

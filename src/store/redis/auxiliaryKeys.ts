@@ -12,10 +12,13 @@ export type ScriptKeys = readonly [
 const HASH_TAG = /^[^{]*\{[^}]+\}/;
 
 /**
- * Derives the auxiliary keys from a lock key, such as `order:42:__redis-lock__:{order:42}:queue`.
+ * Returns a lock key together with its auxiliary keys. For example, the wait queue of `order:42` has the key
+ * `order:42:__redis-lock__:{order:42}:queue`. Each part of that name has a purpose:
  *
- * They start with the lock key, so an ACL pattern for it covers them. They hash like the lock key, so a Cluster or a
- * sharding proxy keeps them on one server. The reserved marker separates them from application data and other locks.
+ * - It starts with the lock key, so that an ACL pattern such as `order:*` covers it.
+ * - The reserved marker keeps it from colliding with application data or another lock.
+ * - The hash tag gives it the hash slot of the lock key, so that a Cluster or a sharding proxy keeps both on one
+ *   server. No tag is added if the lock key has its own.
  */
 export function scriptKeysFor(lockKey: string): ScriptKeys {
     const base = hasHashTag(lockKey) ? `${lockKey}:${RESERVED_MARKER}` : `${lockKey}:${RESERVED_MARKER}:{${lockKey}}`;

@@ -6,7 +6,10 @@ import { badOption, isLockError, isTransientError, markAsRefusal, reasonOf } fro
 import { scriptKeysFor } from './auxiliaryKeys';
 import { RELEASE, TRANSFER } from './scripts';
 
-/** Their hash slots are far apart, so a Cluster node that was configured as standalone rejects one of them. */
+/**
+ * These keys have hash slots that are far apart. If a Cluster node is mistakenly configured as a standalone server, it
+ * rejects one of them.
+ */
 const PROBE_KEYS = ['redis-lock:{wu}', 'redis-lock:{ru}'] as const;
 const PROBE_HOLDER = 'redis-lock-probe';
 
@@ -39,12 +42,15 @@ function missingCommandError(option: string, command: string, cause: unknown): E
     return markAsRefusal(Object.assign(badOption(option, text), { cause: reasonOf(refusal) }));
 }
 
-/** Some proxies reject WAIT by closing the connection. It tries twice, so that one broken connection is not taken for that. */
+/**
+ * Checks that the server allows WAIT. Some proxies reject the command by closing the connection, which looks like a
+ * network failure. So WAIT counts as rejected only if it fails twice, while scripts still work.
+ */
 async function probeWait(connection: RedisConnection, settings: Settings, isLastTry = false): Promise<void> {
     try {
         await callAnyPrimary(connection, 'wait', 0, 1);
     } catch (error) {
-        // If this fails too, it is an outage.
+        // If the scripts fail too, the server has an outage, and their error is thrown.
         await probeScripts(connection, settings);
         if (!isLastTry) return probeWait(connection, settings, true);
         const isRejection = isLockError(error, 'SERVER_REFUSED') || isUnexplainedDisconnect(error as Error);
@@ -52,7 +58,10 @@ async function probeWait(connection: RedisConnection, settings: Settings, isLast
     }
 }
 
-/** Prefers INFO inside a script, as the grace period uses it, because a proxy may reject the plain command. */
+/**
+ * Checks that the server allows INFO. The grace period calls INFO inside a script, and a proxy may allow that but
+ * reject the plain command. So the plain command is used only if an ACL forbids the probe's key.
+ */
 async function probeUptime(connection: RedisConnection, { key_prefix }: Settings): Promise<void> {
     try {
         await connection.run(TRANSFER, scriptKeysFor(key_prefix + PROBE_KEYS[0]), [PROBE_HOLDER, PROBE_HOLDER, 1, 1]);
