@@ -8,7 +8,7 @@ export class ListNode<T> {
         this.value = value;
     }
 
-    /** Further calls do nothing. */
+    /** Removes the node from its list. Does nothing if the node is in no list. */
     remove(): void {
         this.previous.next = this.next;
         this.next.previous = this.previous;
@@ -19,8 +19,9 @@ export class ListNode<T> {
 /**
  * A doubly linked list, for collections whose members come and go with every lock operation.
  *
- * A `Set` under such churn keeps its discarded hash tables, and the members in them, alive until the next full garbage
- * collection. In a benchmark, that more than doubled the time spent collecting garbage.
+ * A `Set` would be simpler, but it keeps replacing its hash table when members change that often. The old tables, and
+ * the members in them, stay in memory until the next full garbage collection. In a benchmark, that more than doubled
+ * the time spent collecting garbage.
  */
 export class LinkedList<T extends object> {
     readonly #sentinel = new ListNode<T>();
@@ -54,10 +55,13 @@ export class LinkedList<T extends object> {
     }
 }
 
-/** A power of two. */
+/** Must be a power of two, because `listFor` selects a list with a bit mask. */
 const LIST_COUNT = 256;
 
-/** Spreads values over linked lists by a hash, so that a search stays cheap. A `Map` cost 20% more CPU under load. */
+/**
+ * A fixed number of linked lists, selected by the hash of a name, so that a search by name has to scan only one short
+ * list. Using a `Map` instead cost 20% more CPU under load.
+ */
 export class ListTable<T extends object> {
     readonly #lists = Array.from<LinkedList<T> | undefined>({ length: LIST_COUNT });
 
@@ -65,7 +69,10 @@ export class ListTable<T extends object> {
         return this.#lists.every((list) => list?.isEmpty !== false);
     }
 
-    /** Returns the list for a name, or a pair of names. Other names share it. */
+    /**
+     * Returns the list for a name, or for a pair of names. Other names can share the list, so filter what you read from
+     * it.
+     */
     listFor(name: string, secondName = ''): LinkedList<T> {
         return (this.#lists[(hash(name) + hash(secondName)) & (LIST_COUNT - 1)] ??= new LinkedList());
     }

@@ -9,7 +9,7 @@ const DEFAULT_MAX_DELAY_MS = 1000;
 /** The longest pause between two probes of an unavailable server. */
 const MAX_PROBE_DELAY_MS = 200;
 
-/** How many retries are in flight at a time after a recovery. A renewal waits behind no more than these. */
+/** How many retries are sent at a time after a recovery. A renewal never has to wait behind a larger batch. */
 export const RETRY_BATCH_SIZE = 100;
 
 /**
@@ -41,10 +41,13 @@ export class Backoff {
 export type Retry = () => Promise<boolean> | undefined;
 
 /**
- * Runs the retries of failed requests in turn, so that the cost of an outage does not grow with their number.
+ * Schedules the retries of failed requests, so that the load during an outage does not grow with their number.
  *
- * While a server is unavailable, one retry at a time probes it, with backoff. As soon as one succeeds, the others
- * follow in batches. Each retry runs once, and its owner adds it again if it fails. Keeps no process alive.
+ * 1. While the server is unavailable, the scheduler runs one retry at a time, with backoff, to probe the server.
+ * 2. As soon as a retry succeeds, the others follow in batches of {@link RETRY_BATCH_SIZE}.
+ * 3. If a whole batch fails, the scheduler returns to step 1.
+ *
+ * Each retry runs only once. If it fails, its owner must add it again. The scheduler does not keep the process alive.
  */
 export class RetryScheduler {
     readonly #retriesByOutage = new Map<string, LinkedList<Retry>>();

@@ -1,13 +1,17 @@
 /*
  * Clocks and timers. All durations are in milliseconds.
  *
- * The functions are captured once at load time, so fake timers that an application's tests install later, and the
- * timers of jsdom, cannot stop lease renewal. Fake timers that are already installed are bypassed.
+ * An application's tests may install fake timers, or use the timers of jsdom. Neither must stop lease renewal. So this
+ * module captures the real functions once, when it is loaded. If fake timers are already installed at that moment, it
+ * looks up the real functions that they have replaced.
  */
 import { performance } from 'node:perf_hooks';
 import timers from 'node:timers';
 
-/** Where @sinonjs/fake-timers, which Jest and Vitest use, keeps what it has replaced. Each fake has it as `clock`. */
+/**
+ * The object in which `@sinonjs/fake-timers` keeps the originals that it has replaced. Each fake refers to this object
+ * in its `clock` property. Jest and Vitest both use that package.
+ */
 interface FakeClock {
     readonly _Date?: DateConstructor;
     readonly timersModuleMethods?: readonly { readonly methodName: string; readonly original: unknown }[];
@@ -17,7 +21,7 @@ const clearTimeout = realTimerFunction('clearTimeout');
 const setImmediate = realTimerFunction('setImmediate');
 const setTimeout = realTimerFunction('setTimeout');
 const { _Date: RealDate = Date } = fakeClockOf(Date) ?? {};
-// Recent versions also shadow `now` on the real object, but leave its prototype alone.
+// Recent versions of fake-timers also override `now` on the real `performance` object, but not on its prototype.
 const realPerformance = fakeClockOf(globalThis.performance)
     ? (Object.getPrototypeOf(performance) as typeof performance)
     : performance;
@@ -67,8 +71,9 @@ export function sleep(delay: number, signal?: AbortSignal): Promise<void> {
 /**
  * Settles as the promise does, or resolves to undefined after the limit, whichever comes first.
  *
- * The limit is counted in consecutive slices, so that a blocked event loop uses up only one of them, however long it
- * lasts. Otherwise the stall of this process would be blamed on whatever it is waiting for.
+ * The limit is counted by several consecutive timers, so that a stall of this process is not mistaken for a slow
+ * server. For example, a limit of 1 s is four timers of 250 ms. If the event loop is blocked for 5 s, that uses up only
+ * the current timer, and the remaining timers leave time to read a reply that has arrived meanwhile.
  */
 export function waitAtMost<T>(promise: Promise<T>, limit: number): Promise<T | undefined> {
     return new Promise((resolve, reject) => {
