@@ -46,13 +46,13 @@ function missingCommandError(option: string, command: string, cause: unknown): E
  * Checks that the server allows WAIT. Some proxies reject the command by closing the connection, which looks like a
  * network failure. So WAIT counts as rejected only if it fails twice, while scripts still work.
  */
-async function probeWait(connection: RedisConnection, settings: Settings, isLastTry = false): Promise<void> {
+async function probeWait(connection: RedisConnection, settings: Settings, isLastAttempt = false): Promise<void> {
     try {
         await callAnyPrimary(connection, 'wait', 0, 1);
     } catch (error) {
         // If the scripts fail too, the server has an outage, and their error is thrown.
         await probeScripts(connection, settings);
-        if (!isLastTry) return probeWait(connection, settings, true);
+        if (!isLastAttempt) return probeWait(connection, settings, true);
         const isRejection = isLockError(error, 'SERVER_REFUSED') || isUnexplainedDisconnect(error as Error);
         throw isRejection ? missingCommandError('options.replicas', 'WAIT', error) : error;
     }
