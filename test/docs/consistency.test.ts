@@ -41,7 +41,20 @@ suite('Documentation', () => {
 
     test("shows the example service's shutdown handler unchanged", () => {
         const handler = read('examples/inventory-service/closeOnSignal.ts');
-        assert.include(blocksOf('docs/recipes.md', 'ts'), `// closeOnSignal.ts\n${handler}`);
+        assert.include(blocksOf('docs/toolkit.md', 'ts'), `// closeOnSignal.ts\n${handler}`);
+    });
+
+    // test/examples/observable-service.test.ts runs that file.
+    test('ends the guide with the observable service, unchanged', () => {
+        assert.deepEqual(blocksOf('docs/guide.md', 'typescript'), [read('examples/observable-service.ts')]);
+    });
+
+    // package.test.ts runs the service once, for both pages.
+    test('shows the same container service in the README and on the toolkit page', () => {
+        for (const language of ['yaml', 'ts']) {
+            const [block] = blocksOf('docs/toolkit.md', language);
+            assert.include(blocksOf('README.md', language), block);
+        }
     });
 
     test('shows only valid lock configurations', () => {

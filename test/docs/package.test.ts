@@ -24,11 +24,12 @@ const SNIPPETS = BLOCKS.filter((block) => !FILE_HEADER.test(block));
 
 const SERVICES = ['main.ts', 'discovery.ts'];
 
-/** Starts one of the README's services, and shuts it down with the recipe once it has charged the order. */
-const RUN_SERVICE = `
-import { closeOnSignal } from './closeOnSignal.js';
+/** The lines that the toolkit page tells its reader to add to the end of a service. */
+const [SHUTDOWN_LINES = ''] = blocksOf('docs/toolkit.md', 'typescript');
 
-closeOnSignal(container);
+/** Follows the code of a service, and sends it SIGTERM once it has charged the order. */
+const RUN_SERVICE = `
+${SHUTDOWN_LINES}
 const { log } = console;
 console.log = (message: string) => {
     log(message);
@@ -149,7 +150,7 @@ suite('Packed package', () => {
         const write = (name: string, [text = '']: readonly string[]): void =>
             project.write(name, text.replaceAll('localhost', server.host).replaceAll('6379', String(server.port)));
 
-        const [config = '', configWithDiscovery = ''] = blocksOf('README.md', 'yaml');
+        const [config = '', configWithDiscovery = ''] = blocksOf('docs/toolkit.md', 'yaml');
         write('config/config.yml', [config]);
         write('config/discovery.yml', [configWithDiscovery]);
         write('introduction.mjs', blocksOf('README.md', 'js'));
@@ -231,11 +232,11 @@ suite('Packed package', () => {
                 assert.include(project.node('out/runSnippets.js'), 'All snippets have run.');
             });
 
-            test("runs the README's container service", () => {
+            test('runs the container service of the README and the toolkit page', () => {
                 assert.include(project.node('out/main.js'), 'Charging order 42\n');
             });
 
-            test("runs the README's container service through discovery", () => {
+            test("runs the toolkit page's service through discovery", () => {
                 const output = project.node('out/discovery.js', '--config', 'config/discovery.yml');
                 assert.include(output, 'Charging order 42\n');
             });
