@@ -24,23 +24,26 @@ export type { IoredisClient } from './ioredis/createDriver';
 
 const CLIENT_DESCRIPTOR = new Descriptor('*', 'client', 'ioredis', '*', '1.0');
 
-/** Sections that an application's client makes redundant, because it brings its own. */
+/** Configuration sections that must not be combined with an application's client, which has its own such settings. */
 const CLIENT_SECTIONS = ['credential', 'credentials', 'sentinel_credential', 'sentinel_credentials', 'options.tls'];
 
 /**
  * Turns a component's configuration and references into connections.
  *
- * The address comes either from a client given to the constructor or from the configured connections. With neither,
- * it comes from a referenced `*:client:ioredis:*:1.0`.
+ * The address of Redis comes either from a client given to the constructor or from the configured connections. If there
+ * is neither, the factory looks for a client in the references, under `*:client:ioredis:*:1.0`.
  */
 export class ConnectionFactory {
     readonly #client: IoredisClient | undefined;
-    /** Outlives the sessions, so that a release after `close` does not take a failover for a wrong topology. */
+    /**
+     * The deployments to which this component has connected before. The set outlives `close`, because a later release
+     * opens a new connection. That connection must not mistake a redirection during a failover for a wrong topology.
+     */
     #openedDeployments = new Set<string>();
     #config = new ConfigParams();
     #settings = readSettings(this.#config);
     #references: IReferences | undefined;
-    /** The application's client that the first {@link resolve} has found, and whose settings it has adopted. */
+    /** The application's client, once {@link resolve} has found it and has copied its settings. */
     #adoptedClient: IoredisClient | undefined;
 
     /**
@@ -52,7 +55,10 @@ export class ConnectionFactory {
         this.#client = client;
     }
 
-    /** From {@link resolve} on, they include what an application's client determines: topology, database and key prefix. */
+    /**
+     * The current settings. After {@link resolve}, they include the topology, the database and the key prefix of the
+     * application's client, if there is such a client.
+     */
     get settings(): Settings {
         return this.#settings;
     }
@@ -61,7 +67,7 @@ export class ConnectionFactory {
     configure(config: ConfigParams): void {
         validateNames(config);
         this.#settings = readSettings(config);
-        // The caller may go on to change its object.
+        // Keep a copy, because the caller may change its object later.
         this.#config = ConfigParams.fromTuples(...config.getKeys().flatMap((name) => [name, config.get(name)]));
     }
 
@@ -80,8 +86,10 @@ export class ConnectionFactory {
     }
 
     /**
-     * Creates connections that are not open yet: one for each Redlock node, otherwise exactly one. Later calls keep the
-     * database and the key prefix that an application's client had at the first.
+     * Creates connections that are not open yet: one for each Redlock node, or exactly one for any other topology.
+     *
+     * The database and the key prefix of an application's client are read by the first call only. If the application
+     * selects another database afterwards, the locks stay where they are.
      *
      * @throws ConfigException `NO_CONNECTION`, `NO_CREDENTIAL` or `BAD_OPTION`, or the error of a discovery service or
      * credential store
@@ -99,7 +107,10 @@ export class ConnectionFactory {
         return this.#references?.getOneOptional<IoredisClient>(CLIENT_DESCRIPTOR) ?? undefined;
     }
 
-    /** Finds the application's client, if there is one, and adds what it determines to the settings. */
+    /**
+     * Finds the application's client, if there is one, and copies its key prefix, database and topology to the
+     * settings.
+     */
     #adoptClient(): IoredisClient | undefined {
         const original = this.#client ?? this.#referencedClient();
         if (original === undefined) return undefined;
@@ -113,7 +124,8 @@ export class ConnectionFactory {
         if (ignored[0] !== undefined) {
             throw badOption(ignored[0], 'cannot be combined with an ioredis client, which has its own settings.');
         }
-        // Without the client's prefix, the lock would not exclude the application's other locks on that client.
+        // The lock must use the client's prefix. Otherwise it would lock other Redis keys than the locks that the
+        // application takes directly through that client, and the two would not exclude each other.
         const clientPrefix = keyPrefixOf(original);
         if (hasUnpairedSurrogate(clientPrefix))
             throw badOption('keyPrefix', `of the ioredis client ${UNPAIRED_SURROGATE}`);
@@ -136,7 +148,8 @@ export class ConnectionFactory {
         const endpoints = await resolveEndpoints(config, settings, references, context);
         const credentials = await resolveCredentials(config, settings, references, context);
 
-        // Only a standalone server may move. Redlock needs a fixed set of nodes; Sentinels and Clusters track their own.
+        // Only the address of a standalone server is looked up again after a disconnect. Redlock needs a fixed set of
+        // nodes, and Sentinel and Cluster clients discover new addresses by themselves.
         const canMove = settings.topology === 'standalone';
         const refresh: Refresh = async () => ({
             endpoint: canMove ? (await resolveEndpoints(config, settings, references, context))[0] : undefined,

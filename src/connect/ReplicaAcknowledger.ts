@@ -5,7 +5,10 @@ import { monotonicNow, sleep, yieldToEventLoop } from '../util/time';
 import { classifyFailure, failureKind, isReplyError } from './failures';
 import type { Driver, Primary } from './ioredis/Driver';
 
-/** WAIT blocks its connection, so it must return well before the connection counts as stalled. */
+/**
+ * The timeout of WAIT is `options.command_timeout` divided by this number. WAIT blocks its connection, so it must
+ * return well before the connection counts as stalled.
+ */
 const WAITS_PER_COMMAND_TIMEOUT = 3;
 
 const MIGRATION_RETRY_DELAY_MS = 50;
@@ -15,19 +18,26 @@ interface Acknowledgement {
     readonly required: number;
 }
 
-/** The WAIT commands of one socket. At most one is in flight, and the next one covers all writes answered meanwhile. */
+/**
+ * The WAIT commands of one socket. At most one WAIT is in flight. All writes that are answered in the meantime share
+ * the next WAIT.
+ */
 interface WaitQueue {
     inFlight: Promise<unknown>;
     next: Promise<Acknowledgement | undefined> | undefined;
-    /** How many replicas the last WAIT required. Once a server needs all it always will, so it is not asked again. */
+    /**
+     * How many replicas the last WAIT required. Once this reaches `options.replicas`, it cannot fall again on the same
+     * socket, so the server's statistics are no longer read.
+     */
     required: number | undefined;
 }
 
 /**
  * Implements `options.replicas`: a write counts only after replicas have acknowledged it.
  *
- * WAIT covers the earlier writes of its own socket, and succeeds trivially on a socket that has written nothing. So a
- * write is repeated unless it provably went through the same socket as the WAIT.
+ * The WAIT command covers only the earlier writes of its own socket. If the client reconnects between a write and its
+ * WAIT, the new socket has written nothing, and WAIT succeeds without proving anything. The write is therefore repeated
+ * unless it is certain to have used the same socket as the WAIT.
  */
 export class ReplicaAcknowledger {
     readonly #driver: Driver;
@@ -74,7 +84,10 @@ export class ReplicaAcknowledger {
         throw this.#error(key, 'the connection or the hash slot changed before the replicas acknowledged it');
     }
 
-    /** During a slot migration, ioredis silently redirects a request to the importing node. */
+    /**
+     * Checks that the primary still serves the key. During a slot migration, ioredis silently redirects a request to
+     * the importing node, so a WAIT on the old primary would not cover the write.
+     */
     async #stillOwns(primary: Primary, key: string): Promise<boolean> {
         if (this.#settings.topology !== 'cluster') return true;
         const [{ status }] = await Promise.allSettled([primary.call('exists', key)]);
@@ -104,7 +117,8 @@ export class ReplicaAcknowledger {
             const { replicas } = this.#settings;
             const required =
                 queue.required === replicas ? replicas : requiredReplicas(await readStats(primary), replicas);
-            // Also for zero replicas: a primary that has just been demoted looks like a promoted one, but rejects WAIT.
+            // Send WAIT even if no replica is required. A primary that has just been demoted has the same statistics as
+            // a promoted replica, but it rejects WAIT.
             const received = Number(await primary.call('wait', required, this.#waitTimeout()));
             if (required < replicas && queue.required === undefined) this.#onFewerReplicas(primary.address, required);
             queue.required = required;
@@ -126,14 +140,14 @@ export class ReplicaAcknowledger {
 }
 
 /**
- * How many replicas must acknowledge a write, given the output of `INFO stats`.
+ * Returns how many replicas must acknowledge a write, given the output of `INFO stats`.
  *
- * Normally that is the configured number. A promoted replica, however, requires only as many as have synchronized with
- * it. Right after a failover that is zero, so the last survivor can serve alone.
+ * Normally that is the configured number. A promoted replica, however, requires only as many replicas as have
+ * synchronized with it. Right after a failover that number is zero, so the last surviving server can work alone.
  *
  * A primary counts as promoted if it has ever received a replication stream (`total_net_repl_input_bytes`). Redis 6.2
- * lacks that field, and therefore always requires the configured number. `second_repl_offset` is no substitute, because
- * loading an RDB file also sets it.
+ * lacks that field, and therefore always requires the configured number. `second_repl_offset` cannot be used instead,
+ * because loading an RDB file also sets it.
  */
 export function requiredReplicas(stats: string, configured: number): number {
     const field = (name: string): number => Number(new RegExp(`^${name}:(\\d+)`, 'm').exec(stats)?.[1] ?? 0);
@@ -141,7 +155,7 @@ export function requiredReplicas(stats: string, configured: number): number {
     return wasPromoted ? Math.min(configured, field('sync_full') + field('sync_partial_ok')) : configured;
 }
 
-/** Returns nothing if INFO is not permitted. */
+/** Returns the output of `INFO stats`, or an empty string if the server refuses the command. */
 async function readStats(primary: Primary): Promise<string> {
     try {
         return String(await primary.call('info', 'stats'));

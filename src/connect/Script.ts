@@ -6,8 +6,9 @@ export interface Script {
     /** The SHA-1 digest under which Redis caches the text. */
     readonly sha: string;
     /**
-     * False if a second run gives a misleading reply, as a release does when the first run has already freed the lock.
-     * Such a script is not resent when the outcome of a request is unknown.
+     * False if a second run gives a misleading reply. For example, a second release would report that the lock was not
+     * held, because the first run has freed it. If this is false, the script is not resent when it may already have
+     * run.
      *
      * @defaultValue true
      */

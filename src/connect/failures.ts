@@ -20,25 +20,27 @@ export type FailureKind =
     | 'final';
 
 /**
- * How far a connection has come, which rules out some explanations of a failure. While `reopening`, an earlier
- * connection has already opened with the same address and topology.
+ * How far a connection has come. The phase rules out some explanations of a failure: for example, an open connection
+ * cannot have the wrong topology. `reopening` is like `opening`, except that an earlier connection has already
+ * succeeded with the same address and topology.
  */
 export type ConnectionPhase = 'opening' | 'reopening' | 'open';
 
 /** The cause that is reported when a connection ends without an error. */
 export const UNEXPLAINED_CLOSE = 'the connection was closed';
 
-/** Each place where a message can contain a name, and what remains of it. They are applied in this order. */
+/** The patterns that remove names from a message, each with its replacement. They are applied in this order. */
 const NAMES: readonly (readonly [pattern: RegExp, replacement: string])[] = [
     // The keys and other arguments of a command that the server does not know.
     [/,? with args beginning with.*/s, ''],
     // The user whom an ACL has denied something. The name of a user can contain anything but a space.
     [/\b(User|NOPERM) [^ ]+ has no /, '$1 has no '],
-    // A key, a channel or a file in quotes. It can contain quotes itself, so this extends to the last one.
+    // A key, a channel or a file in quotes. The name can itself contain quotes, so the match extends to the last quote.
     [/(?<!unknown command)[ =](['"`]).*\1(?!\w)/s, ''],
-    // The host or the socket path in an error of Node.js. The broadcast address is our own marker of an unknown node.
+    // The host or the socket path in an error of Node.js. The broadcast address is kept, because it is our own marker
+    // for a Cluster node without an address (UNKNOWN_NODE in createDriver.ts).
     [/\b((?:connect|getaddrinfo|query[A-Z]\w*) E[A-Z_]+) (?!255\.255\.255\.255:\d).*/s, '$1'],
-    // The host that a certificate does not cover, and the hosts that it does.
+    // The host that a certificate does not cover, and the list of hosts that the certificate covers.
     [/(certificate's altnames): .*/s, '$1'],
     // The target of a redirection.
     [/\b((?:MOVED|ASK) \d+) .*/s, '$1'],
@@ -62,21 +64,24 @@ const BACKEND_LOST =
 const UNAVAILABLE =
     /^(LOADING|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|BUSY|NOREPLICAS|UNBLOCKED)|READONLY|WAIT cannot be used with|max number of clients|while the cluster is down/;
 
-/** Replies that precede the execution of a script. Any other error can interrupt one that has already written. */
+/** Errors that Redis returns before a script has written anything. After any other error, it may have written. */
 const UNEXECUTED = /^(LOADING|MASTERDOWN|CLUSTERDOWN|BUSY|NOSCRIPT|NOAUTH)|READONLY/;
 
-/** A Cluster node refers to another. Only a Cluster client follows that, but a proxy can pass it on during a failover. */
+/**
+ * A Cluster node redirects the request to another node. A Cluster client follows the redirection by itself, but a proxy
+ * can pass it on to us during a failover.
+ */
 const REDIRECTION = /^(MOVED|ASK) /;
 
 const BAD_CREDENTIALS = /NOAUTH|WRONGPASS|invalid password/;
 const MISSING_PERMISSION = /NOPERM|ACL failure|can't (run|access|publish)/;
-/** ioredis reports this as a failure to find the primary, not as the reply of a server. */
+/** A Sentinel has denied access. ioredis reports that as a failure to find the primary, not as a server's reply. */
 const SENTINEL_DENIAL = /^no Sentinel .*(NOAUTH|WRONGPASS|NOPERM)/;
 const WRONG_TOPOLOGY = /^(MOVED|CROSSSLOT)|cluster support disabled|unknown command .?(sentinel|cluster)/i;
 const BAD_DATABASE = /DB index|SELECT is not allowed/;
-/** Neither reply names the command. The server has disabled it in scripts, or altogether. */
+/** A script has called a command that the server has disabled, in scripts or altogether. The reply omits its name. */
 const FORBIDDEN_IN_SCRIPT = /not allowed (from|in) (lua )?script|unknown (\w+ )?command called from/i;
-/** Alibaba Cloud checks the text of a script, and accepts no variable as a key. */
+/** Alibaba Cloud inspects the text of a script, and rejects scripts that keep a key in a variable. */
 const LITERAL_KEYS_DEMANDED = /bad lua script for redis cluster/;
 const BAD_CERTIFICATE = /certificate|altnames|unknown ca/i;
 
@@ -130,7 +135,7 @@ export function stallError(timeoutMs: number, option: 'command_timeout' | 'conne
     return new Error(`no reply within the ${timeoutMs} ms of options.${option}`);
 }
 
-/** Decides whether and when a request can be sent again. */
+/** Classifies an error by what it implies for sending the request again. */
 export function failureKind(error: unknown): FailureKind {
     const wording = wordingOf(error);
     if (wording.startsWith('NOSCRIPT')) return 'script-missing';
@@ -138,7 +143,7 @@ export function failureKind(error: unknown): FailureKind {
     return isReadOnlyReply(error) || REDIRECTION_LIMIT.test(wording) ? 'rerouted' : 'final';
 }
 
-/** Tests whether the server has certainly not executed a script that failed. */
+/** Tests whether the server is certain to have refused a script before it could take effect. */
 export function wasRefusedUnexecuted(error: unknown): boolean {
     return UNEXECUTED.test(wordingOf(error));
 }
@@ -159,17 +164,20 @@ export function isKeyForbidden(error: unknown): boolean {
     return /NOPERM.*\bkeys?\b/.test(wordingOf(error));
 }
 
-/** Tests whether an error concerns only one key, which the user may not access or which is not a string. */
+/** Tests whether an error concerns only one key: either the user may not access the key, or the key is not a string. */
 export function isKeyUnreadable(error: unknown): boolean {
     return isKeyForbidden(error) || wordingOf(error).includes('WRONGTYPE');
 }
 
-/** Tests whether a Cluster node refuses a request. With `cluster-allow-reads-when-down`, only a script's write fails. */
+/**
+ * Tests whether a node has refused a request because its Cluster is down. The second wording occurs with
+ * `cluster-allow-reads-when-down`, where a script starts and fails only at its first write.
+ */
 export function isClusterDownReply(error: unknown): boolean {
     return /^CLUSTERDOWN|while the cluster is down/.test(wordingOf(error));
 }
 
-/** Tests whether a write has reached a replica. */
+/** Tests whether a write was refused because the server is a replica. */
 export function isReadOnlyReply(error: unknown): boolean {
     return wordingOf(error).includes('READONLY');
 }
@@ -182,9 +190,11 @@ export function isReplyError(error: unknown): boolean {
 /** Converts an error of ioredis into a lock error that names the address, the cause and a remedy. */
 export function classifyFailure(error: unknown, address: string, phase: ConnectionPhase): LockError {
     const wording = describe(wordingOf(error));
-    // Credentials or certificates that used to work are being rotated, and each connection attempt reads them again.
+    // If credentials or certificates fail on an open connection, they worked before and are probably being rotated. The
+    // failure counts as an outage, because each connection attempt reads them again.
     const isRotation = phase === 'open' && (BAD_CREDENTIALS.test(wording) || BAD_CERTIFICATE.test(wording));
-    // The topology has proved right, so a redirection ends with the failover or the migration that causes it.
+    // If we have connected before, the configured topology is right. A redirection is then temporary, and ends with the
+    // failover or the migration that causes it.
     const isRerouting = phase !== 'opening' && REDIRECTION.test(wording);
     const isOutage = isRotation || isRerouting;
     const isPermanent = isProgrammingError(error) || PERMANENT.some((pattern) => pattern.test(wording));
@@ -194,7 +204,7 @@ export function classifyFailure(error: unknown, address: string, phase: Connecti
     let hint = HINTS.find(([pattern]) => pattern.test(wording))?.[1];
     if (isRerouting) hint = 'if this outlasts a failover, see options.topology';
     if (phase !== 'open' && POSSIBLE_TLS_MISMATCH.test(wording)) hint ??= TLS_HINT;
-    // Services word their restrictions in many ways.
+    // Hosted services word their restrictions in many ways, so an unknown refusal gets the general hint.
     if (phase === 'opening' && isRefusal && isTransient) hint ??= REQUIREMENTS_HINT;
     // The client's own connect timeout also covers a TLS handshake that is never answered.
     if (phase !== 'open' && wording.includes('ETIMEDOUT')) hint = `${hint}, and ${TLS_HINT}`;

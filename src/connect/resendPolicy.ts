@@ -4,22 +4,25 @@ import { failureKind } from './failures';
 /** Enough to replace a stale connection, and few enough to report a real outage within a fraction of a second. */
 const MAX_RESENDS_AFTER_DISCONNECT = 3;
 
-/** Of thousands of calls that miss the script cache together, this many upload the script. The others follow them. */
+/**
+ * After a restart, thousands of calls can miss the script cache together. Only this many of them upload the script. The
+ * others resend its hash, which reaches the server after those uploads.
+ */
 const MAX_CONCURRENT_UPLOADS = 8;
 
-/** Describes one sending of a script, and what the earlier ones of the same call have left behind. */
+/** Describes one attempt to send a script, including what remains from the earlier attempts of the same call. */
 export interface Attempt {
     /** Whether to send the text of the script instead of its hash. */
     readonly mustUpload: boolean;
-    /** How many more broken connections the call survives. */
+    /** How many more times the call may be resent after a broken connection. */
     readonly resendsLeft: number;
-    /** The error to report if the call runs out of time. Undefined as long as it has only missed the script cache. */
+    /** The error to report if the call runs out of time. Undefined if nothing but a script cache miss has occurred. */
     readonly failure: unknown;
 }
 
 /** The state of the connection at the moment at which an attempt has failed. */
 export interface Circumstances {
-    /** False while the connection is opening, when `open` does the retrying, and after it has been closed. */
+    /** False while the connection is opening, because `open` does its own retrying. Also false after `close`. */
     readonly isOpen: boolean;
     /** How many uploads have started on this connection since just before the attempt was sent. */
     readonly uploadsSinceSent: number;
@@ -31,7 +34,7 @@ export type NextStep =
     /** The call makes another attempt, if it has time left. */
     | { readonly action: 'resend-now' | 'resend-after-pause'; readonly attempt: Attempt };
 
-/** The first attempt of a call that may be sent again although a broken connection has left its outcome unknown. */
+/** The first attempt of a call that may be resent after a broken connection, even if its script has already run. */
 export const FIRST_ATTEMPT: Attempt = {
     mustUpload: false,
     resendsLeft: MAX_RESENDS_AFTER_DISCONNECT,

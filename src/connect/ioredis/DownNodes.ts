@@ -7,10 +7,10 @@ import type { ClusterClient, NodeClient } from './RedisClient';
 /** The cause that is reported for a node that is down. */
 export const CLUSTER_DOWN = 'the node reports that its Cluster is down (CLUSTERDOWN)';
 
-/** However many requests a node refuses, they cause at most one question about its state in this time. */
+/** The least time between two checks of a node's state, however many requests the node refuses. */
 const MIN_CHECK_INTERVAL_MS = 1000;
 
-/** However many nodes are down, they cause at most one refresh of the slot map in this time. */
+/** The least time between two refreshes of the slot map, however many nodes are down. */
 const MIN_REFRESH_INTERVAL_MS = 500;
 
 /** What a node says about its Cluster. It is `unknown` if the node denies `CLUSTER INFO`. */
@@ -23,11 +23,11 @@ interface NodeRecord {
 }
 
 /**
- * Knows the Cluster nodes that still answer, but report that their Cluster is down, and finds their successors.
+ * Tracks the Cluster nodes that still answer but report that their Cluster is down, and finds their successors.
  *
- * For example, a primary loses the Cluster bus, and the other nodes promote its replica. The old primary never learns
- * of that. It sends no redirection and closes no connection, which are the two signs by which a client otherwise
- * notices a failover. Its slot map is out of date, and it relays no notifications. A node that was removed with
+ * For example, a primary is cut off from the Cluster bus, and the other nodes promote its replica. A client normally
+ * notices a failover through a redirection or a closed connection. The old primary causes neither, because it never
+ * learns of the promotion. Its slot map is out of date, and it relays no notifications. A node that was removed with
  * `del-node` behaves in the same way.
  */
 export class DownNodes {
@@ -39,7 +39,11 @@ export class DownNodes {
         this.#cluster = cluster;
     }
 
-    /** @param onDown called when {@link suspect} finds that the node is down, possibly more than once */
+    /**
+     * Starts watching a node for CLUSTERDOWN replies.
+     *
+     * @param onDown called when such a reply or {@link suspect} reveals that the node is down, possibly more than once
+     */
     watch(node: NodeClient, onDown: () => void): void {
         this.#records.set(node, { onDown, isDown: false, nextCheckAt: -Infinity });
         // This hook sees every error reply, also those that ioredis handles by itself.
@@ -48,8 +52,8 @@ export class DownNodes {
             if (isClusterDownReply(error)) void this.#investigate(node, true);
             return reconnectOnError?.(error) ?? false;
         };
-        // The slot map is read, and the channel is subscribed, through a duplicate of a random node. If that node is
-        // down, another one takes its place.
+        // ioredis reads the slot map through a duplicate of a random node, and we subscribe in the same way. If the
+        // chosen node is down, duplicate a working primary instead.
         const duplicate = node.duplicate.bind(node);
         node.duplicate = (overrides) =>
             (this.has(node) ? this.#workingPrimary()?.duplicate(overrides) : undefined) ?? duplicate(overrides);
@@ -60,27 +64,34 @@ export class DownNodes {
         return this.#records.get(node)?.isDown ?? false;
     }
 
-    /** Asks the node of a subscriber for its state in the background, unless it has been asked a moment ago. */
+    /** Checks in the background whether the node of a subscriber is down, unless that node was checked a moment ago. */
     suspect(subscriber: NodeClient): void {
         const node = this.#nodeOf(subscriber);
-        // A waiting call raises the suspicion, but the outage that may follow belongs to the whole client.
+        // A waiting call triggers this check. An outage concerns the whole client, so it must not be reported in the
+        // async context of that call.
         if (node !== undefined) void outsideCallerContext(() => this.#investigate(node, false));
     }
 
-    /** Whether the node of a subscriber is down or has left the slot map, while another node could take its place. */
+    /** Whether a subscriber should move: its node is down or has left the slot map, and a working primary exists. */
     isStranded(subscriber: NodeClient): boolean {
         const node = this.#nodeOf(subscriber);
         return (node === undefined || this.has(node)) && this.#workingPrimary() !== undefined;
     }
 
-    /** Resolves if the node answers and is not down. Otherwise it looks for a successor, and rejects. */
+    /**
+     * Resolves if the node answers and is not down. Otherwise it rejects, and a node that is down causes a refresh of
+     * the slot map.
+     */
     async confirmUp(node: NodeClient): Promise<void> {
         const isDown = (await readState(node)) === 'down';
         this.#record(node, isDown);
         if (isDown) throw new Error(CLUSTER_DOWN);
     }
 
-    /** A refusal alone is no proof, because a working node also answers CLUSTERDOWN for a slot that has no owner. */
+    /**
+     * Asks a node for the state of its Cluster. A CLUSTERDOWN reply alone does not prove that the node is down, because
+     * a working node gives the same reply for a hash slot that has no owner.
+     */
     async #investigate(node: NodeClient, hasRefused: boolean): Promise<void> {
         const record = this.#records.get(node);
         if (record === undefined || monotonicNow() < record.nextCheckAt) return;
@@ -123,7 +134,8 @@ async function readState(node: NodeClient): Promise<ClusterState> {
         return String(await node.call('cluster', 'info')).includes('cluster_state:fail') ? 'down' : 'ok';
     } catch (error) {
         if (!isReplyError(error)) throw error;
-        // This rejects if the node has refused for another reason than the command, such as a wrong password.
+        // The node may deny only CLUSTER INFO, or every command, as with a wrong password. In the second case, PING
+        // throws.
         await node.call('ping');
         return 'unknown';
     }

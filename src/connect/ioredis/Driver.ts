@@ -32,11 +32,11 @@ export interface Primary {
 }
 
 /**
- * The only way to ioredis from outside this directory. It hides the differences between standalone, Sentinel and
- * Cluster clients, and reconnects until it is closed.
+ * Wraps an ioredis client. Code outside this directory talks to ioredis only through this class. It hides the
+ * differences between standalone, Sentinel and Cluster clients, and reconnects until it is closed.
  *
- * It sends each request once. A request made while disconnected waits for one connection attempt. Errors are those of
- * ioredis.
+ * The driver sends each request once, and passes on the errors of ioredis unchanged. A request that is made while the
+ * client is disconnected waits for one connection attempt.
  */
 export class Driver {
     /** Identifies the deployment in messages. Never contains credentials. */
@@ -53,7 +53,7 @@ export class Driver {
     #subscription: Subscription | undefined;
     #reconnectTimer: NodeJS.Timeout | undefined;
     #incompatibility: LockError | undefined;
-    /** Whether the latest disconnect was that of an idle connection, and the client has not ended since. */
+    /** Whether the latest disconnect closed an idle connection. Reset each time that the client ends. */
     #wasClosedWhileIdle = false;
     #isClosed = false;
 
@@ -61,7 +61,8 @@ export class Driver {
      * Takes ownership of a client that is not connected yet.
      *
      * @param refreshOptions looks up the address and the credentials again, for the next connection attempt
-     * @throws ConfigException `BAD_OPTION` if the client lacks a private member: see also {@link incompatibility}
+     * @throws ConfigException `BAD_OPTION` if the client lacks a private member of ioredis that we need. Members that
+     * exist only after connecting are reported through {@link incompatibility}.
      */
     constructor(client: RedisClient, address: string, refreshOptions?: () => void) {
         verifyClient(client, (error) => {
@@ -81,7 +82,9 @@ export class Driver {
         return this.#client.status === 'ready';
     }
 
-    /** Why the driver must not be used, if its first connection has shown that the client lacks a private member. */
+    /**
+     * Set if connecting has revealed that the client lacks a private member that we need. Do not use the driver then.
+     */
     get incompatibility(): LockError | undefined {
         return this.#incompatibility;
     }
@@ -121,7 +124,8 @@ export class Driver {
         this.#subscription?.close();
         this.#client.disconnect();
         if (this.#client.status !== 'reconnecting') return;
-        // Older versions of ioredis never fail the requests that wait for a reconnect, unless an attempt is aborted.
+        // Older versions of ioredis leave requests pending forever if the client is closed while it waits to reconnect.
+        // Starting a connection attempt and aborting it makes those requests fail.
         this.#client.connect().catch(() => undefined);
         this.#client.disconnect();
     }
@@ -142,12 +146,13 @@ export class Driver {
     primaries(): Primary[] {
         const client = this.#client;
         const nodes = isClusterClient(client) ? client.nodes('master') : [];
-        // A disconnected Cluster knows no nodes. Its client fails with the cause, where an empty list would hide it.
+        // A disconnected Cluster client knows no nodes. Return the client itself, so that a request fails with the
+        // cause. An empty list would hide the outage.
         if (nodes.length === 0) return [toPrimary(client, this.address)];
         return nodes.map((node) => toPrimary(node, formatAddress(node.options)));
     }
 
-    /** Returns the server to which a key is sent, or undefined if a Cluster does not know it. */
+    /** Returns the server to which a key is sent, or undefined if a Cluster client knows no primary for that key. */
     primaryOf(key: string): Primary | undefined {
         const client = this.#client;
         if (!isClusterClient(client)) return toPrimary(client, this.address);
@@ -157,9 +162,9 @@ export class Driver {
     }
 
     /**
-     * Returns a key that starts with the stem for each primary that serves any. Never rejects.
+     * Returns one key for each primary that serves keys. Each key starts with `stem`. Never rejects.
      *
-     * @param limitMs for how long to wait for the current slot map of a Cluster
+     * @param limitMs how long to wait for the current slot map of a Cluster
      */
     async keyPerPrimary(stem: string, limitMs: number): Promise<string[]> {
         const owners = isClusterClient(this.#client) ? await readSlotOwners(this.#client, limitMs) : [];
@@ -169,16 +174,19 @@ export class Driver {
     /**
      * Resolves if the server at an address, or its successor, serves requests.
      *
-     * @param probe the request that shows this for a single server
+     * @param probe the request that tests the server. It is not used in a Cluster.
      */
     async confirmRecovery(address: string, probe: () => Promise<unknown>): Promise<void> {
         if (!isClusterClient(this.#client) || this.#downNodes === undefined) return void (await probe());
         await checkClusterNode(this.#client, address, this.#downNodes);
-        // The attempts to subscribe that have failed during the outage say nothing about the next one.
+        // Subscribing may have failed only because of the outage, so try again now instead of after the backoff.
         if (this.#subscription?.isActive === false) this.#subscription.onPublisherRestored();
     }
 
-    /** Verifies in the background that the subscriber is connected and, in a Cluster, that its node still belongs to it. */
+    /**
+     * Verifies in the background that the subscriber is connected, and that its node has not been cut off from a
+     * Cluster.
+     */
     checkSubscription(): void {
         this.#subscription?.ping();
         if (this.#subscription?.client !== undefined) this.#downNodes?.suspect(this.#subscription.client);
@@ -199,31 +207,36 @@ export class Driver {
         observeCluster(cluster, this.address, events, downNodes);
         cluster.on('refresh', () => {
             const subscriber = this.#subscription?.client;
-            // The subscription then chooses another node.
+            // After this disconnect, the subscription reconnects to another node.
             if (subscriber !== undefined && downNodes.isStranded(subscriber)) subscriber.disconnect();
         });
     }
 
-    /** Sentinel and Cluster clients are configured to give up after one round, so that their pending calls fail. */
+    /**
+     * Restarts a client that has given up. Sentinel and Cluster clients are configured to give up after trying each
+     * address once, so that their pending calls fail instead of waiting for the whole outage.
+     */
     #reconnectWhenEnded(): void {
         const backoff = new Backoff();
         const reconnect = (): void => void this.#client.connect().catch(() => undefined);
         this.#client.on('end', () => {
             stopTimer(this.#reconnectTimer);
             if (this.#isClosed) return;
-            // A Cluster client ends with its last connection, and would fail every request during the backoff.
+            // A Cluster client ends when its last connection closes, even through an idle timeout. Reconnect at once in
+            // that case, because every request would fail during the backoff.
             if (this.#wasClosedWhileIdle) reconnect();
             else this.#reconnectTimer = startTimer(backoff.nextDelay(), reconnect).ref();
             this.#wasClosedWhileIdle = false;
         });
     }
 
-    /** Every Cluster node relays every message, so any primary will do. */
+    /** Creates the client for the subscription. Every Cluster node relays every message, so any primary will do. */
     #createSubscriber(): NodeClient | undefined {
         const nodes = isClusterClient(this.#client) ? this.#client.nodes('master') : [this.#client];
         const subscriber = nodes[Math.floor(Math.random() * nodes.length)]?.duplicate({ retryStrategy: null });
         subscriber?.on('end', this.#refreshOptions);
-        // If the chosen node has failed, that is an outage, and not a server that forbids notifications.
+        // Check the chosen node. If it is down, that must be reported as an outage, and not be mistaken for a server
+        // that forbids notifications.
         if (subscriber !== undefined) this.#downNodes?.suspect(subscriber);
         return subscriber;
     }

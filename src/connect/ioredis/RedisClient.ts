@@ -1,6 +1,6 @@
 /*
  * The parts of ioredis that this package uses, declared structurally so that clients of version 5 and 6 both fit.
- * `internals.ts` lists those that are private.
+ * `internals.ts` lists which of these members are private in ioredis.
  */
 import type { Socket } from 'node:net';
 

@@ -35,7 +35,10 @@ export class StallDetector {
         stopTimer(this.#timer);
     }
 
-    /** Counts checks instead of elapsed time: after a blocked event loop, the reply may be waiting in the socket. */
+    /**
+     * Counts silent checks instead of measuring elapsed time. If the event loop was blocked for longer than the
+     * timeout, the reply may already be waiting in the socket, and the connection is healthy.
+     */
     #check({ commandQueue, stream }: NodeClient): void {
         if (stream === undefined) return;
         if (commandQueue.length === 0) {

@@ -8,18 +8,25 @@ import type { NodeClient, RedisClient } from './RedisClient';
 /** Receives each message. A call without a message means that messages may have been lost. */
 export type MessageHandler = (message?: string) => void;
 
-/** A proxy or an ACL may never allow SUBSCRIBE or PUBLISH, so the attempts must become rare. */
+/** The longest pause between attempts. It is long, because a proxy or an ACL may never allow SUBSCRIBE or PUBLISH. */
 const MAX_RETRY_DELAY_MS = 30_000;
 
-/** How long a test message may take after Redis has published it. One that is later still counts. */
+/**
+ * How long to wait for a test message after Redis has published it. A late message still activates the subscription.
+ */
 const DELIVERY_TIMEOUT_MS = 500;
 
-/** Fewer failures in a row can be bad luck, such as the choice of a Cluster node that is down. */
+/**
+ * After this many failures in a row, the subscription counts as failed. One or two failures can be bad luck, such as
+ * choosing a Cluster node that is down.
+ */
 const MAX_FAILED_ATTEMPTS = 3;
 
 /** Publishes the way the lock scripts do, and returns the number of subscribers that the server counted. */
 const PUBLISH_TEST_MESSAGE = `return redis.call('publish', ARGV[1], ARGV[2])`;
-/** Never reaches the handler. The release script also sends it, to find out whether a client is alive. */
+/**
+ * An empty message, which is not passed to the handler. The release script also sends it, to see if a client is alive.
+ */
 const TEST_MESSAGE = '';
 
 type SubscriptionState =
@@ -35,8 +42,9 @@ type SubscriptionState =
 /**
  * Keeps one channel subscribed on a dedicated connection, and knows whether its messages arrive.
  *
- * A server can forbid scripts to publish, and a load balancer can route the subscriber to another server than the
- * command connection. A test message after each reconnect of either one reveals this, and is repeated until one arrives.
+ * A successful SUBSCRIBE does not prove that messages arrive. The server may forbid scripts to publish, or a load
+ * balancer may route the subscriber and the command connection to different servers. So whenever either connection
+ * reconnects, this class publishes a test message, and repeats the test until a message arrives.
  */
 export class Subscription {
     /** Resolves after the first attempt to subscribe, whatever its outcome. */
@@ -78,7 +86,7 @@ export class Subscription {
         return this.#state === 'direct';
     }
 
-    /** Whether several attempts in a row have delivered no message. They continue. */
+    /** Whether several attempts in a row have delivered no message. Further attempts continue in the background. */
     get hasFailed(): boolean {
         return !this.isActive && this.#failedAttempts >= MAX_FAILED_ATTEMPTS;
     }
@@ -94,7 +102,8 @@ export class Subscription {
         const subscriber = this.#createSubscriber();
         this.#subscriber = subscriber;
         if (subscriber === undefined) return this.#onDisconnected();
-        // Waiters fall back to polling, and the command connection reports the cause.
+        // Errors of the subscriber are ignored. Waiters fall back to polling, and the command connection reports
+        // outages.
         ignoreRepeatedSocketErrors(subscriber);
         subscriber.on('error', () => undefined);
         subscriber.on('end', () => subscriber === this.#subscriber && this.#onDisconnected());
@@ -158,11 +167,13 @@ export class Subscription {
             .then(Number, (error: unknown) => classifyFailure(error, '', 'open').code);
         const hasArrived = typeof reply === 'number' && (await waitAtMost(arrival, DELIVERY_TIMEOUT_MS));
         if (subscriber !== this.#subscriber || thisTest !== this.#endTest) return;
-        // An outage, such as a server that is still loading, says nothing about its notifications.
+        // A failure during an outage, such as a server that is still loading, does not show that pub/sub is
+        // unavailable.
         if (reply === 'CONNECTION_FAILED') this.#failedAttempts = 0;
         if (!hasArrived) return this.#retryLater(() => this.#sendTestMessage(subscriber));
         this.#failedAttempts = 0;
-        // In a Cluster, the count is that of a random node, which says nothing about the node of a key.
+        // `reply` is the number of subscribers on the node that ran the test. In a Cluster that is a random node, so
+        // the number does not show whether the node of a lock's key would count this subscriber.
         if (reply > 0 && !isClusterClient(this.#publisher)) this.#setState('direct');
     }
 

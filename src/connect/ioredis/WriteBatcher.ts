@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import { yieldToEventLoop } from '../../util/time';
 import type { NodeClient } from './RedisClient';
 
-/** Batching starts when this many commands await a reply. Below that, it would only leave the server idle. */
+/** Batching starts when this many commands await a reply. With fewer commands, batching would leave the server idle. */
 const BATCH_THRESHOLD = 5;
 
 /** The number of commands per socket write. Larger batches keep the client and the server from working in parallel. */

@@ -1,4 +1,4 @@
-/* Translates the events of standalone, Sentinel and Cluster clients into one vocabulary. */
+/* Translates the different events of standalone, Sentinel and Cluster clients into the callbacks of `ClientEvents`. */
 import { errorCode } from '../../errors';
 import { outsideCallerContext } from '../../util/asyncContext';
 import { monotonicNow } from '../../util/time';
@@ -16,15 +16,21 @@ export interface Fault {
     readonly error: unknown;
 }
 
-/** Says which writes the successor of a lost primary may lack: those to its keys, shortly before it was last seen. */
+/**
+ * Describes which writes may have been lost with a primary: writes to the keys that it served, made shortly before it
+ * was last seen alive.
+ */
 export interface LostPrimary {
-    /** When it was last known to be alive, on the monotonic clock. Undefined if it has never answered. */
+    /** When the primary was last known to be alive, on the monotonic clock. Undefined if it has never answered. */
     readonly lastSeenAt: number | undefined;
-    /** Whether the loss concerns a key. Call it at once, because a Cluster's slot map changes. */
+    /** Whether the loss affects a key. Call this method immediately, because the slot map of a Cluster changes. */
     servedKey(key: string): boolean;
 }
 
-/** What is known about a server. In a Cluster, it outlasts the client of the node, which ends with its connection. */
+/**
+ * What is known about a server. In a Cluster, ioredis discards the client of a node when its connection closes, so this
+ * record is kept separately.
+ */
 interface Server extends LostPrimary {
     lastSeenAt: number | undefined;
     isPrimary(): boolean;
@@ -34,7 +40,10 @@ interface Server extends LostPrimary {
 const ERROR_MARKER = '-'.charCodeAt(0);
 
 export interface ClientEvents {
-    /** A connection or a connection attempt failed. ioredis rejects the affected commands without this cause. */
+    /**
+     * A connection or a connection attempt has failed. ioredis rejects the affected commands with a generic error, so
+     * this callback is the only source of the cause.
+     */
     onError(fault: Fault): void;
     /**
      * A primary is no longer connected, or no longer serves all of its keys.
@@ -44,7 +53,10 @@ export interface ClientEvents {
     onPrimaryLost(fault: Fault, primary: LostPrimary, wasIdle: boolean): void;
     /** A new connection is ready, so earlier errors and cached facts about the server are obsolete. */
     onReady(): void;
-    /** The runtime cannot reset a new TLS connection, so its requests may still arrive after it has been given up. */
+    /**
+     * The runtime cannot reset a new TLS connection. If we abandon that connection, its requests may still arrive
+     * later.
+     */
     onResetUnavailable(): void;
 }
 
@@ -59,10 +71,11 @@ export async function checkClusterNode(cluster: ClusterClient, address: string, 
     const findNode = (): NodeClient | undefined =>
         cluster.nodes('master').find((primary) => clusterAddressOf(primary) === address);
     const known = findNode();
-    // All nodes of a Cluster can be down at once, so they share their refreshes of the slot map.
+    // All nodes of a Cluster can be down at once. Leave the refresh of the slot map to DownNodes, which limits its
+    // rate.
     if (known !== undefined && downNodes.has(known)) return downNodes.confirmUp(known);
     await refreshSlots(cluster);
-    // The client reconnects as a whole when its last node has closed. This waits for that attempt.
+    // When its last node has closed, the Cluster client reconnects as a whole. The PING waits for that attempt.
     if (cluster.status !== 'ready') await cluster.call('ping');
     const node = findNode();
     if (node !== undefined) return downNodes.confirmUp(node);
@@ -88,8 +101,9 @@ function observeNode(node: NodeClient, address: string, events: ClientEvents, se
         // Later errors on the same socket are consequences of the first.
         socketError ??= error;
         events.onError({ address, error: socketError });
-        // After a failed SELECT, ioredis would carry on in database 0. After a reply that it cannot parse, it would
-        // reject the pending requests while their socket can still deliver them.
+        // Close the socket after every error. After a failed SELECT, ioredis would otherwise carry on in database 0.
+        // After a reply that it cannot parse, it would reject the pending requests although the socket could still
+        // deliver them to the server.
         node.stream?.destroy();
     });
     // ioredis emits no error when it disconnects because of a READONLY reply.
@@ -103,16 +117,19 @@ function observeNode(node: NodeClient, address: string, events: ClientEvents, se
         socketError = undefined;
     });
     node.on('connect', () => {
-        // By the time of the `close` event, ioredis has rejected the requests that were in flight.
+        // Find out now whether the connection was idle. By the `close` event, ioredis has already rejected the requests
+        // that were in flight.
         const onClosedByPeer = (): void => {
             wasIdle = wasReady && socketError === undefined && node.commandQueue.length === 0;
         };
         node.stream?.prependOnceListener('end', () => {
             onClosedByPeer();
-            // A reset, or a close in answer to a request, can come from the successor of a server that died long ago.
+            // Only an orderly close of an idle connection shows that the server was alive just now. A reset, or a close
+            // in answer to a request, can come from the successor of a server that died long ago.
             if (wasIdle) server.lastSeenAt = monotonicNow();
         });
-        // Errors do not count, because a former primary answers READONLY or MOVED long after it was replaced.
+        // An error reply does not count as a sign of life, because a former primary still answers READONLY or MOVED
+        // long after it was replaced.
         node.stream?.on('data', (data: Buffer) => {
             if (data[0] !== ERROR_MARKER) server.lastSeenAt = monotonicNow();
         });
@@ -134,7 +151,11 @@ function observeNode(node: NodeClient, address: string, events: ClientEvents, se
     });
 }
 
-/** @param address reported in the faults that concern no single node */
+/**
+ * Observes a Cluster client and the clients of all its nodes.
+ *
+ * @param address the address to report for a fault that concerns no single node
+ */
 export function observeCluster(
     cluster: ClusterClient,
     address: string,
@@ -170,7 +191,7 @@ export function observeCluster(
         if (cluster.nodes('all').length > 0) return;
         events.onError({ address, error: new Error('the Cluster announces no address for any hash slot') });
     };
-    // ioredis 6.0 becomes ready even then, which would make the error obsolete.
+    // ioredis 6.0 emits `ready` even without any node, and `onReady` clears the last error. So report the error again.
     cluster.on('ready', reportIfEmpty);
 
     let owners: (string | undefined)[] = [];
@@ -195,7 +216,11 @@ export function observeCluster(
     });
 }
 
-/** A Cluster connects to a node when a request first needs that node, and a failed request can refresh the slot map. */
+/**
+ * Keeps long-lived sockets and timers from inheriting the async context of an application's call. They otherwise would,
+ * because a Cluster client connects to a node when a request first needs it, and refreshes the slot map when a request
+ * fails.
+ */
 function connectOutsideCallerContext(cluster: ClusterClient): void {
     const refreshSlotsCache = cluster.refreshSlotsCache.bind(cluster);
     cluster.refreshSlotsCache = (callback) => outsideCallerContext(() => refreshSlotsCache(callback));
@@ -205,7 +230,10 @@ function connectOutsideCallerContext(cluster: ClusterClient): void {
     });
 }
 
-/** ioredis reads the slot map through a duplicate of a node, and discards the reason why that could not connect. */
+/**
+ * Reports the errors of a node's duplicates. ioredis reads the slot map through a duplicate, and discards the reason if
+ * the duplicate cannot connect.
+ */
 function onDuplicateError(node: NodeClient, listener: (error: Error) => void): void {
     const duplicate = node.duplicate.bind(node);
     node.duplicate = (overrides) => {

@@ -32,14 +32,17 @@ const MIN_DISCOVERY_TIMEOUT_MS = 1000;
 /** How long `close` waits for an unresponsive server before it destroys the socket. */
 const DISCONNECT_TIMEOUT_MS = 100;
 
-/** READONLY replies within this time cause one reconnect. Shorter than the shortest reconnect delay. */
+/** All READONLY replies within this time cause a single reconnect. It is shorter than the shortest reconnect delay. */
 const READONLY_BURST_MS = 20;
 
-/** Covers MOVED followed by ASK, twice. Longer migrations are retried by RedisConnection, within `command_timeout`. */
+/** Enough to follow MOVED and then ASK, twice. RedisConnection retries longer migrations, within `command_timeout`. */
 const MAX_REDIRECTIONS = 4;
 const TRYAGAIN_DELAY_MS = 20;
 
-/** TCP refuses the broadcast address at once. A reserved host name would cost a DNS lookup for every retry. */
+/**
+ * Stands in for a Cluster node whose address is unknown. A TCP connection to the broadcast address fails at once,
+ * whereas a reserved host name would cost a DNS lookup for every retry.
+ */
 const UNKNOWN_NODE = { host: '255.255.255.255', port: 6379 };
 
 /**
@@ -76,7 +79,8 @@ export function createDriver(
             ...options,
             ...sentinelOverrides(settings, seeds.length),
             ...(tls && primaryTlsOptions(tls, first.host)),
-            // The connector only refines this, so that encryption does not depend on its private methods.
+            // Our connector sets the TLS options for each Sentinel, but relies on private methods of ioredis. Setting
+            // this option too keeps the connections encrypted if those methods change.
             sentinelTLS: tlsFor(first.host),
             Connector: sentinelConnector(tlsFor),
             sentinels: seeds,
@@ -89,7 +93,11 @@ export function createDriver(
     return new Driver(client, describeDeployment(endpoints, name), optionsRefresher(client, settings, refresh));
 }
 
-/** `select` changes the database of a client, but not its options. Locks in another database would not exclude its own. */
+/**
+ * Returns the database that an application's client uses now. Its options are not enough, because `select` changes the
+ * database without updating them. Locks in the wrong database would not exclude the locks that the application takes
+ * through that client.
+ */
 export function currentDatabaseOf(client: IoredisClient): number {
     if ('nodes' in client) return 0;
     const { condition, prevCondition, stream } = client as Partial<
@@ -124,7 +132,9 @@ export function createDriverLike(original: IoredisClient, settings: Settings): D
     return new Driver(client, sentinels ? describeDeployment(sentinels, name) : formatAddress(options));
 }
 
-/** A node-redis client has `duplicate` too, but no `status`. */
+/**
+ * Throws `BAD_ARGUMENT` unless the value is an ioredis client. A node-redis client has `duplicate`, but no `status`.
+ */
 export function validateClient(client: Partial<IoredisClient> | null): void {
     if (typeof client?.status === 'string' && typeof client.duplicate === 'function') return;
     throw badArgument(
@@ -162,20 +172,23 @@ function nodeOverrides(settings: Settings) {
         enableReadyCheck: false,
         disableClientInfo: true,
         maintNotifications: 'disabled',
-        // StallDetector and WriteBatcher replace these, if an application's client has them.
+        // Turn these off even if an application's client uses them. StallDetector and WriteBatcher do their work.
         commandTimeout: undefined,
         socketTimeout: undefined,
         enableAutoPipelining: false,
-        // An application's client must not change the replies. Its prefix becomes `options.key_prefix`.
+        // The options of an application's client must not change our keys or replies. Its prefix is applied through
+        // `options.key_prefix` instead.
         keyPrefix: '',
         stringNumbers: false,
     } satisfies RedisOptions;
 }
 
 /**
- * After a failover, the address may lead to the new primary while the socket still leads to the demoted one.
+ * Returns a `reconnectOnError` hook that reconnects after a READONLY reply. After a failover, the address may lead to
+ * the new primary while the socket is still connected to the demoted primary.
  *
- * All pending commands fail together, and ioredis would disconnect, and add a socket listener, for each of them.
+ * All pending commands get that reply together. The hook returns true only for the first, because ioredis would
+ * otherwise disconnect, and add a socket listener, once for each command.
  */
 function reconnectWhenDemoted(): (error: Error) => boolean {
     let lastReconnectAt = -Infinity;
@@ -200,7 +213,7 @@ function sentinelOverrides(settings: Settings, sentinelCount: number): RedisOpti
     };
 }
 
-/** @param natMap that of an application's client */
+/** @param natMap the `natMap` option of an application's client, which is preserved */
 function clusterOverrides(settings: Settings, seedCount: number, natMap?: NatMap): ClusterOptions {
     return {
         natMap: withUnknownNode(natMap),
@@ -217,7 +230,7 @@ function clusterOverrides(settings: Settings, seedCount: number, natMap?: NatMap
         retryDelayOnMoved: 0,
         retryDelayOnTryAgain: TRYAGAIN_DELAY_MS,
         maxRedirections: MAX_REDIRECTIONS,
-        // An application's client may have these.
+        // Restore the defaults, which an application's client may have changed.
         keyPrefix: '',
         scaleReads: 'master',
         enableAutoPipelining: false,
@@ -226,8 +239,8 @@ function clusterOverrides(settings: Settings, seedCount: number, natMap?: NatMap
 }
 
 /**
- * A Cluster that has lost the address of a node redirects to ":0". ioredis would fill in its defaults, and take locks
- * from whichever Redis runs on this host.
+ * Adds an entry for the address ":0" to a NAT map. A Cluster that has lost the address of a node redirects requests to
+ * ":0". ioredis would fill in its default host and port, and take locks on whichever Redis runs on the local machine.
  */
 function withUnknownNode(natMap: NatMap = {}): NatMap {
     // Early releases of ioredis 5 ignore a function.
@@ -235,7 +248,10 @@ function withUnknownNode(natMap: NatMap = {}): NatMap {
     return (address) => (address === ':0' ? UNKNOWN_NODE : natMap(address));
 }
 
-/** Divides `connect_timeout` so that unresponsive seeds leave time for the last one, and for the primary. */
+/**
+ * Returns the time that each Sentinel or Cluster seed gets to answer. `connect_timeout` is divided among them, so that
+ * unresponsive seeds leave time to try the last seed and to connect to the primary.
+ */
 function discoveryTimeout(settings: Settings, seedCount: number): number {
     return Math.max(MIN_DISCOVERY_TIMEOUT_MS, Math.floor(settings.connect_timeout / (seedCount + 1)));
 }
@@ -276,7 +292,7 @@ function describeDeployment(seeds: readonly NodeClient['options'][], sentinelNam
     return sentinelName === undefined ? addresses : `"${sentinelName}" via Sentinel ${addresses}`;
 }
 
-/** A startup node can be a port, or a URI that contains a password. */
+/** Extracts the address of a startup node, which can be an object, a port, or a URI that contains a password. */
 function parseStartupNode(node: NodeClient['options'] | string | number): NodeClient['options'] {
     if (typeof node === 'object') return node;
     return new Redis(String(node), { lazyConnect: true }).options;

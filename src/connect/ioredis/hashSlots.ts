@@ -1,4 +1,4 @@
-/* Which primary of a Cluster serves which keys. */
+/* Finds out which primary of a Cluster serves which keys. */
 import { Command } from 'ioredis';
 import { waitAtMost } from '../../util/time';
 import type { ClusterClient } from './RedisClient';
@@ -10,19 +10,28 @@ type SlotRange = [first: number, last: number, primary: [host: string, port: num
 
 const SLOT_COUNT = 16_384;
 
-/** The numbers below 110,000 cover all hash slots. The rest is for a stem that opens the hash tag itself. */
+/**
+ * Limits the search for hash tags. The numbers below 110,000 cover all hash slots. The higher limit allows for a stem
+ * that contains `{`, which makes part of the stem belong to the hash tag.
+ */
 const MAX_HASH_TAG = 300_000;
 
 export function hashSlotOf(key: string): number {
     return new Command('get', [key]).getSlot() ?? 0;
 }
 
-/** The addresses that the client knows. It learns of a resharding only when one of its requests is redirected. */
+/**
+ * Returns the primary of each slot according to the client's cached slot map. The map can be out of date, because the
+ * client learns of a resharding only when one of its requests is redirected.
+ */
 export function slotOwners(cluster: ClusterClient): SlotOwners {
     return cluster.slots.map((addresses) => addresses?.[0]);
 }
 
-/** Asks a node, and falls back on {@link slotOwners} if it knows no slots or fails to reply within the limit, in ms. */
+/**
+ * Asks a node for the current primary of each slot. Falls back on {@link slotOwners} if the node knows no slots, or
+ * does not reply within `limit` milliseconds.
+ */
 export async function readSlotOwners(cluster: ClusterClient, limit: number): Promise<SlotOwners> {
     const ranges = await waitAtMost(cluster.call('cluster', 'slots'), limit).catch(() => undefined);
     if (!Array.isArray(ranges) || ranges.length === 0) return slotOwners(cluster);
@@ -31,11 +40,17 @@ export async function readSlotOwners(cluster: ClusterClient, limit: number): Pro
     return owners;
 }
 
-/** Finds a key for each primary by trying hash tags. That is slow for one with few slots, so it remembers them. */
+/**
+ * Finds a key for each primary by trying one hash tag after another. The search is slow if a primary has few slots, so
+ * the tags are remembered for the next call.
+ */
 export class KeyFinder {
     #tags: readonly number[] = [];
 
-    /** Slots without a primary count as those of one more. Without any slots, the result is a single key. */
+    /**
+     * Returns one key per primary. All slots without a primary are treated as if they belonged to one extra primary. If
+     * `owners` is empty, the result is a single key.
+     */
     find(stem: string, owners: SlotOwners): string[] {
         const keyFor = (tag: number): string => `${stem}:{${tag}}`;
         const missing = new Set(owners.length === 0 ? [undefined] : owners);

@@ -1,14 +1,15 @@
 /*
- * Everything that this package takes from ioredis and Node.js without their promise to keep it.
+ * Lists the private members and undocumented behaviour of ioredis and Node.js on which this package relies.
  *
- * Any update may remove a private member, and most of our uses would then stop silently. So `open` verifies each one
- * in PRIVATE_MEMBERS that its topology needs. Only the TCP handle of a TLS socket is optional, because Bun has none:
- * without it, the client logs a warning and closes such a socket in the ordinary way.
+ * Any update may remove a private member, and most of our uses would then stop working without an error. So `open`
+ * verifies each entry of PRIVATE_MEMBERS that the topology needs. Only the TCP handle of a TLS socket is optional,
+ * because Bun has none. Without that handle, the lock logs a warning and closes TLS sockets in the ordinary way.
  *
  * `sendCommand` and `Command#args` only make requests faster. If `canAssignArguments` finds that they have changed, the
  * lock uses the public `evalsha` method instead.
  *
- * The following cannot be verified at run time. Only the tests of the features in parentheses notice a change:
+ * The following behaviour cannot be verified at run time. If it changes, only the tests of the features in parentheses
+ * will notice:
  *
  * - `Redis#prevCondition` exists only while a client reconnects (`select` on an application's client).
  * - A client reads its `options` whenever it connects or gets an error reply, so they can be changed (rotated
@@ -17,7 +18,7 @@
  * - A Cluster reads the slot map through `duplicate` of a node (the explanation of a certificate that does not match,
  *   and the choice of a node that is not cut off from its Cluster).
  * - `disconnect` ends the socket, and destroys it after `disconnectTimeout` (abandoned requests).
- * - The error messages that `../failures.ts` matches (outages and slot migrations).
+ * - The error messages are worded as `../failures.ts` expects (outages and slot migrations).
  */
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
@@ -44,7 +45,7 @@ const PRIVATE_MEMBERS = {
 
 type PrivateMember = keyof typeof PRIVATE_MEMBERS;
 
-/** A native handle of Node.js. That of a TLS socket has the handle of its transport as its parent. */
+/** A native handle of Node.js. The handle of a TLS socket has the handle of the underlying connection as its parent. */
 interface Handle {
     readonly _parent?: Handle;
     close: unknown;
@@ -52,6 +53,8 @@ interface Handle {
 }
 
 /**
+ * Verifies that a private member of ioredis exists and has the expected shape.
+ *
  * @param owner a client, or the prototype of a class of ioredis
  * @throws ConfigException `BAD_OPTION` if the member is missing
  */
@@ -99,7 +102,10 @@ export function tcpHandleOf(socket: Socket): Handle | undefined {
     return handle;
 }
 
-/** An application's client can come from another copy of ioredis than ours, so this looks for the one that has its class. */
+/**
+ * Returns the version of ioredis that `owner` comes from. An application can have its own copy of ioredis, so this
+ * searches the loaded modules for the class of `owner`.
+ */
 function versionOf(owner: object): string {
     const prototypes: unknown[] = [owner, Object.getPrototypeOf(owner)];
     try {
@@ -111,7 +117,7 @@ function versionOf(owner: object): string {
             return (JSON.parse(readFileSync(`${directory}/package.json`, 'utf8')) as { version: string }).version;
         }
     } catch {
-        // A bundle has no such files.
+        // A bundled application has no module cache or package.json to read.
     }
     return '(unknown version)';
 }

@@ -14,11 +14,13 @@ interface ConnectorInternals {
 const BaseConnector = SentinelConnector as unknown as new (options: unknown) => ConnectorInternals;
 
 /**
- * Returns a value for the `Connector` option of ioredis that closes two gaps in its Sentinel support: all Sentinels
- * share one set of TLS options, and thus one SNI name, and the reason why a Sentinel is unreachable is discarded.
+ * Returns a value for the `Connector` option of ioredis. It fixes two problems of the built-in Sentinel connector:
+ *
+ * - All Sentinels share one set of TLS options, and therefore one SNI name.
+ * - The reason why a Sentinel is unreachable is discarded.
  *
  * @param tlsFor returns the TLS options for one Sentinel, or undefined without TLS
- * @throws ConfigException `BAD_OPTION` if ioredis lacks the methods
+ * @throws ConfigException `BAD_OPTION` if ioredis lacks the private methods that the connector overrides
  */
 export function sentinelConnector(tlsFor: (host: string) => ConnectionOptions | undefined): RedisOptions['Connector'] {
     requireMember(SentinelConnector.prototype, 'connectToSentinel');

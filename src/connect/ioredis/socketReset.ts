@@ -1,9 +1,12 @@
 /*
- * Keeps the requests of an abandoned socket from arriving later.
+ * Keeps the requests of an abandoned socket from reaching Redis later.
  *
- * After an ordinary close, the kernel goes on retransmitting what the server has not acknowledged. When a partition
- * heals, those requests arrive after the rollback that the client has sent on its next connection. A TCP reset discards
- * them instead, and it happens before the `close` event at which ioredis rejects them.
+ * After an ordinary close, the kernel goes on retransmitting data that the server has not acknowledged. For example, an
+ * acquire times out during a network partition, and the client rolls it back on a new connection. When the partition
+ * heals, the old acquire arrives after its rollback, and takes a lock that nobody will release.
+ *
+ * A TCP reset discards the unacknowledged data instead. The reset happens before the `close` event, at which ioredis
+ * rejects the pending requests.
  */
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
@@ -11,24 +14,27 @@ import { tcpHandleOf } from './internals';
 import type { NodeClient } from './RedisClient';
 
 /**
- * Makes each socket of a client end with a reset, unless it is closed with `end` and all its requests get their reply.
+ * Makes each socket of a client end with a TCP reset. The only exception is an orderly close: the socket is closed with
+ * `end`, and all its requests get their replies.
  *
  * @param onUnavailable called for each TLS socket that the runtime cannot reset. That socket is left as it is.
  */
 export function resetAbandonedSockets(client: NodeClient, onUnavailable: () => void): void {
     client.on('connect', () => {
         const socket = client.stream;
-        // Only TCP retransmits. And a socket that was given up while it was connecting carries no request.
+        // A Unix socket needs no reset, because only TCP retransmits. Neither does a socket that was abandoned while it
+        // was connecting, because it carries no request.
         if (socket?.remotePort === undefined || !socket.writable) return;
         if (socket instanceof TLSSocket && tcpHandleOf(socket) === undefined) return onUnavailable();
         const destroy = socket.destroy.bind(socket);
         socket.destroy = (error) => {
-            // `resetAndDestroy` takes no error, but it calls `destroy`.
+            // `resetAndDestroy` takes no error argument, but it calls `destroy`. Pass the error on through that call.
             socket.destroy = () => destroy(error);
             return socket.destroyed ? socket : reset(socket);
         };
-        // `end` must not shut the socket down: during a shutdown, libuv refuses a reset, and the socket never closes.
-        // So it only waits for the outstanding replies, until ioredis destroys the socket after its `disconnectTimeout`.
+        // `end` must not start a TCP shutdown, because libuv refuses a reset during a shutdown, and the socket would
+        // never close. Instead, `end` waits for the outstanding replies and then closes the socket. If they do not
+        // arrive, ioredis destroys the socket after its `disconnectTimeout`, which causes a reset.
         const closeOnceAnswered = (): void => {
             if (client.commandQueue.length === 0) destroy();
             else socket.once('data', closeOnceAnswered);
