@@ -1,4 +1,4 @@
-/* Parses one connection of the toolkit. Error messages never quote a value, because a URI can contain a password. */
+/* Parses one `connection` section. Error messages never quote a value, because a URI can contain a password. */
 import { isIPv6 } from 'node:net';
 import type { ConfigParams } from 'pip-services4-components-node';
 import { badOption } from '../errors';
@@ -32,7 +32,9 @@ const PROTOCOLS = ['redis', 'valkey', 'tcp', ...TLS_PROTOCOLS];
 const URI_PARAMETERS = ['db', 'family', 'username', 'password', 'tls', 'ssl'];
 
 /**
- * @param tlsOption the name of a configured `options.tls` parameter, which implies TLS
+ * Converts a resolved connection into an endpoint.
+ *
+ * @param tlsOption the name of any `options.tls` parameter that is set. Such a parameter turns TLS on.
  * @throws ConfigException `BAD_OPTION`
  */
 export function readEndpoint(connection: ConfigParams, settings: Settings, tlsOption: string | undefined): Endpoint {
@@ -57,7 +59,8 @@ function readHostAndPort(connection: ConfigParams): Location {
     const port = portText === undefined ? undefined : parsePort('connection.port', portText);
     const text = (readText(connection, 'host') ?? readText(connection, 'ip'))?.trim();
     if (text === undefined) {
-        // Falling back to localhost would let every instance of a service lock on a Redis of its own.
+        // A blank host is an error. If it fell back to localhost, each instance of a service could lock on its own
+        // Redis, and the instances would not exclude each other.
         const blank = ['host', 'ip', 'uri', 'discovery_key'].find((name) => connection.getKeys().includes(name));
         if (blank === undefined && port !== undefined) return { port };
         throw badOption(`connection.${blank ?? 'host'}`, 'has no value. Check the variable that should provide it.');
@@ -119,7 +122,11 @@ function parseUri(uri: string): Location {
     };
 }
 
-/** @param inlineValue the value from the part of the URI before the query, or an empty string */
+/**
+ * Reads a value that a URI can give in two places, such as the database in `/2` or in `?db=2`.
+ *
+ * @param inlineValue the value from the part of the URI before the query, or an empty string
+ */
 function readUriValue(query: URLSearchParams, name: string, inlineValue: string): string | undefined {
     const [value, otherValue] = new Set([inlineValue, ...query.getAll(name)].filter((text) => text !== ''));
     if (otherValue !== undefined) throw badOption('connection.uri', `has two different values for ${name}.`);
@@ -155,7 +162,7 @@ function readTlsSwitches(connection: ConfigParams): TlsSwitch[] {
 }
 
 function tlsSwitch(name: string, text: string): TlsSwitch {
-    // `ConfigParams` keeps this much of `tls: {}`.
+    // `ConfigParams` turns `tls: {}` into this string.
     if (text === '[object Object]') throw ineffectiveTlsError(name);
     return [name, parseBoolean(name, text)];
 }

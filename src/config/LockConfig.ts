@@ -1,10 +1,13 @@
 import type { DEFAULTS } from './settings';
 
-/** Admits `undefined` explicitly, so that an environment variable fits under `exactOptionalPropertyTypes`. */
+/**
+ * Makes each parameter optional. It also allows an explicit `undefined`, so that a value such as `process.env.HOST`
+ * compiles under `exactOptionalPropertyTypes`.
+ */
 type Section<Parameters> = { readonly [Name in keyof Parameters]?: Parameters[Name] | undefined };
 
 type ConnectionSection = Section<{
-    /** Such as `redis://user:password@host:6379/0`, or `rediss://host` for TLS. Takes precedence over host and port. */
+    /** For example `redis://user:password@host:6379/0`, or `rediss://host` for TLS. Overrides `host` and `port`. */
     uri: string;
     host: string;
     /** Defaults to 6379, or 26379 for a Sentinel. */
@@ -32,9 +35,11 @@ type TlsSection = Section<{
 }>;
 
 /**
- * The configuration of a `RedisLock` as a plain object, with the sections and names of a container's YAML file.
- * Durations are in milliseconds. `RedisLock` lists the parameters and their defaults. A name that the lock would
- * ignore is rejected with `BAD_OPTION`. A value that is `undefined` or blank counts as unset.
+ * The configuration of a `RedisLock` as a plain object. It has the same sections and names as a container's YAML file.
+ * The documentation of `RedisLock` lists the parameters and their defaults.
+ *
+ * Durations are in milliseconds. A value that is `undefined` or blank counts as unset. An unknown or misplaced name is
+ * rejected with `BAD_OPTION`.
  *
  * @example
  * ```ts
@@ -43,7 +48,7 @@ type TlsSection = Section<{
  */
 export interface LockConfig {
     readonly connection?: ConnectionSection;
-    /** Instead of `connection`: the Sentinels, the seed nodes of a Cluster, or the Redlock nodes. */
+    /** The Sentinels, the seed nodes of a Cluster, or the Redlock nodes. Use this list instead of `connection`. */
     readonly connections?: readonly ConnectionSection[];
     readonly credential?: CredentialSection;
     /** For Sentinels that require authentication. */

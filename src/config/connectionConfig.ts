@@ -19,7 +19,7 @@ export interface Credentials {
     readonly sentinelPassword?: string;
 }
 
-/** Tests whether the configuration says where Redis is, even if only with blank values. */
+/** Tests whether the configuration contains a connection, even one whose values are all blank. */
 export function hasConnections(config: ConfigParams): boolean {
     return new ConnectionResolver(withConnectionSection(config)).getAll().length > 0;
 }
@@ -84,12 +84,15 @@ async function lookUp<T>(
     throw lookupError(service, `no reply within the ${connect_timeout} ms of options.connect_timeout`);
 }
 
-/** Accepts `host` and `port` at the top level, where the toolkit's documentation puts them. */
+/**
+ * Returns a copy in which top-level parameters such as `host` and `port` have moved into the `connection` section,
+ * unless that section already exists. The toolkit's documentation puts these parameters at the top level.
+ */
 export function withConnectionSection(config: ConfigParams): ConfigParams {
     const result = new ConfigParams();
     const isTopLevel = !hasConnectionSection(config.getKeys());
     for (const name of config.getKeys()) {
-        // The toolkit treats an empty discovery key as set, and only a missing one as unset.
+        // Replace blank values with null, because the toolkit would try to look up an empty discovery key.
         const value = readText(config, name) ?? null;
         result.put(isTopLevel && CONNECTION_PARAMETERS.includes(name) ? `connection.${name}` : name, value);
     }

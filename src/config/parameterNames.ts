@@ -1,9 +1,12 @@
 /*
- * Decides which names a configuration may contain, and explains a wrong one.
+ * Decides which parameter names a configuration may contain, and explains what is wrong with any other name.
  *
- * There are two levels. `ConfigParams` may contain unknown names outside our sections, because a container adds its own
- * parameters to those of a component. A plain object and the command line have no such excuse, so there every name that
- * would be ignored is an error.
+ * There are two levels of strictness:
+ *
+ * - `ConfigParams` may contain unknown names outside our sections, because a container adds its own parameters to those
+ *   of a component. See `validateNames`.
+ * - In a plain object and on the command line, every name that the lock would ignore is an error. See
+ *   `rejectIgnoredNames`.
  */
 import type { ConfigParams } from 'pip-services4-components-node';
 import { badOption } from '../errors';
@@ -28,7 +31,7 @@ const TLS_NAME_PATTERN = /(^|[._])(use|enable)?(tls|ssl|secure)/i;
 
 const TLS_REMEDY = 'Set connection.tls: true or use a rediss:// URI. Certificates belong in options.tls.';
 
-/** Our own parameters, which people also write in camel case or put into the wrong section. */
+/** The full names of our parameters. They are suggested for a name that is in camel case or in the wrong section. */
 const FULL_NAMES = [
     ...CONNECTION_PARAMETERS.map((name) => `connection.${name}`),
     ...CREDENTIAL_PARAMETERS.map((name) => `credential.${name}`),
@@ -82,7 +85,7 @@ export function validateNames(config: ConfigParams): void {
  * Rejects every name that the lock would not read.
  *
  * @param names the names to check
- * @param allNames those of the whole configuration
+ * @param allNames all names in the configuration, including those with blank values
  * @throws ConfigException `BAD_OPTION`
  */
 export function rejectIgnoredNames(names: readonly string[], allNames = names): void {
@@ -139,17 +142,21 @@ function parametersOf(section: string): string[] {
     return section === 'connection' ? CONNECTION_PARAMETERS : CREDENTIAL_PARAMETERS;
 }
 
-/** A blank value counts as unset. But a wrong option, or a misplaced TLS section, is reported before it gets a value. */
+/**
+ * Tests whether an invalid name is rejected even if its value is blank. Most blank parameters are ignored, but a wrong
+ * option or a misplaced TLS section is reported at once, instead of on the day when its variable gets a value.
+ */
 function isWrongEvenIfBlank(name: string): boolean {
     return Object.hasOwn(DEFAULTS, name) || /^options\.(?!(tls|ssl)$)|^connection(s\.[^.]+)?\.(tls|ssl)\./.test(name);
 }
 
-/** Tells a mistake from a parameter that a container or a subclass has added. */
+/** Tests whether an unknown name was meant for the lock, as opposed to being added by a container or a subclass. */
 function isMeantForLock(name: string, value: string): boolean {
     // The toolkit turns an empty `options: {}` into a value.
     if (name === 'options') return false;
     if (intendedSectionOf(name) !== undefined || TLS_NAME_PATTERN.test(name)) return true;
-    // Ignoring such a parameter would send the password in clear text to the server in the `connection` section.
+    // A top-level `rediss://` URI asks for TLS. If we ignored it, the password would go in clear text to the server in
+    // the `connection` section.
     if (['uri', 'url', 'protocol'].includes(name)) return /^\s*(rediss|valkeys)\b/i.test(value);
     return [...CREDENTIAL_PARAMETERS, 'db', 'database'].includes(name);
 }
@@ -169,7 +176,9 @@ function wrongNameError(name: string): Error {
     return badOption(name, `is unknown${remedy === undefined ? '' : ' here'}. ${remedy ?? alternativesTo(name)}`);
 }
 
-/** The toolkit reads only the list if there is one. */
+/**
+ * Reports a section such as `connection` next to a list such as `connections`. The toolkit would read only the list.
+ */
 function shadowedError(name: string, section: string): Error {
     return badOption(name, `cannot be combined with ${section}s. Put it into each entry of that list.`);
 }
@@ -191,7 +200,10 @@ function intendedSectionOf(name: string): string | undefined {
     return SECTIONS.find((section) => isWithinOneTypo(written.toLowerCase(), section));
 }
 
-/** A typo adds, drops or changes a letter, or swaps two. Two typos would match the toolkit's `collection`. */
+/**
+ * Tests whether two words differ by at most one typo: an added, missing or changed letter, or two swapped letters.
+ * Allowing two typos would mistake the toolkit's `collection` parameter for `connection`.
+ */
 function isWithinOneTypo(a: string, b: string): boolean {
     let start = 0;
     while (start < a.length && a[start] === b[start]) start++;

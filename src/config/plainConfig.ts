@@ -5,23 +5,24 @@ import { badArgument, badOption } from '../errors';
 import type { LockConfig } from './LockConfig';
 import { ineffectiveTlsError, isSectionName, rejectIgnoredNames } from './parameterNames';
 
-/** A full name, such as `connection.host`, and what the caller has put there. */
+/** A full parameter name, such as `connection.host`, and the value that the caller gave it. */
 type Entry = readonly [name: string, value: unknown];
 
 const TLS_SWITCH_PATTERN = /(^|\.)(tls|ssl)$/;
 const BOOLEAN_PARAMETER_PATTERN = /(^|\.)(tls|ssl|auto_renew|reject_unauthorized)$/;
 
 /**
- * Returns `ConfigParams` as they are. Converts a plain object, and rejects whatever the lock would ignore in it.
+ * Converts a plain object into `ConfigParams`, and rejects anything in the object that the lock would ignore. An
+ * argument that already is `ConfigParams` is returned unchanged.
  *
- * @throws BadRequestException `BAD_ARGUMENT` if `config` is neither
+ * @throws BadRequestException `BAD_ARGUMENT` if `config` is neither `ConfigParams` nor a plain object
  * @throws ConfigException `BAD_OPTION`, naming the parameter
  */
 export function toConfigParams(config: ConfigParams | LockConfig): ConfigParams {
     if (typeof config !== 'object' || config === null || Array.isArray(config)) {
         throw badArgument('config', 'must be ConfigParams, or an object such as { connection: { uri } }.');
     }
-    // An application can have its own copy of the class.
+    // `instanceof` would fail if the application has its own copy of the toolkit.
     if ('getKeys' in config) return config;
     const mistake = describeMistake(config);
     if (mistake !== undefined) throw badArgument('config', mistake);
@@ -41,8 +42,11 @@ export function isRedisClient(value: object): boolean {
 }
 
 /**
- * Lists the parameters by their full names. It descends only into known sections, so it ends even if the object has a
- * cycle. `ConfigParams.fromValue` is no substitute: it turns an empty section into a value, and a Buffer into a section.
+ * Lists the parameters by their full names. It descends only into known sections, so it terminates even if the object
+ * has a cycle.
+ *
+ * `ConfigParams.fromValue` cannot be used here, because it turns an empty section into a value, and a Buffer into a
+ * section.
  */
 function flatten(section: object, prefix: string): Entry[] {
     return Object.entries(section).flatMap(([ownName, value]: Entry): Entry[] => {
@@ -63,7 +67,10 @@ function validateSection(name: string, section: object): void {
     if (name === 'options.tls' && Object.keys(section).length === 0) throw ineffectiveTlsError(name);
 }
 
-/** Recognizes the objects whose properties are not parameters. Most of them would pass for an empty section. */
+/**
+ * Explains why an object such as a URL or a Promise is not a configuration, or returns undefined for any other object.
+ * Without this check, most of these objects would be accepted as an empty section.
+ */
 function describeMistake(value: object): string | undefined {
     if (value instanceof URL) return 'must not be a URL object. Use its href as the URI.';
     if ('then' in value) return 'must not be a Promise. Await it first.';
@@ -75,7 +82,9 @@ function describeMistake(value: object): string | undefined {
     );
 }
 
-/** An object such as `tls: {}` is how ioredis turns TLS on. This mistake is reported first, in any section. */
+/**
+ * Rejects `tls: {}`, which turns TLS on in ioredis but not here. It is reported before other wrong names and values.
+ */
 function rejectTlsObject([name, value]: Entry): void {
     if (typeof value !== 'object' || value === null) return;
     if (TLS_SWITCH_PATTERN.test(name)) throw ineffectiveTlsError(name);
@@ -95,8 +104,10 @@ function validateValue([name, value]: Entry): void {
 }
 
 /**
+ * Rejects an `options.tls` section whose values are all blank, unless another parameter says whether to use TLS.
+ *
  * With ioredis, `tls: { ca: process.env.CA }` turns TLS on even if the variable is unset. Here an unset value has no
- * effect, so the password would be sent in clear text. Such a section is harmless if another parameter decides on TLS.
+ * effect, so the same configuration would send the password in clear text.
  */
 function rejectBlankTlsSection(entries: readonly Entry[], setEntries: readonly Entry[]): void {
     const decidesOnTls = ([name, value]: Entry): boolean =>

@@ -27,17 +27,17 @@ export function readTlsOptions(settings: Settings): ConnectionOptions {
     return options;
 }
 
-/** Returns the TLS options for one server. */
+/** Returns the TLS options for one server. The getters are copied as getters, so that files are still read again. */
 export function tlsOptionsFor(options: ConnectionOptions, host: string, configuredHost = host): ConnectionOptions {
     const copy: ConnectionOptions = Object.defineProperties({}, Object.getOwnPropertyDescriptors(options));
     return Object.assign(copy, serverIdentity(options, host, configuredHost));
 }
 
 /**
- * Chooses the name to send as SNI, which Node omits by default, and to verify the certificate against.
+ * Chooses the server name to send as SNI, which Node.js omits by default, and to verify the certificate against.
  *
  * Clusters and Sentinels usually announce IP addresses, while certificates usually list DNS names. A server that was
- * announced by address may therefore present a certificate for that address or for the configured host.
+ * announced by its IP address may therefore present a certificate for either that address or the configured host.
  */
 export function serverIdentity(options: ConnectionOptions, host: string, configuredHost: string): ConnectionOptions {
     if (options.servername !== undefined) return {};

@@ -16,7 +16,7 @@ export function validateEndpoints(endpoints: readonly Endpoint[], topology: Sett
     if (endpoints.some(({ path }) => path !== undefined)) {
         throw badOption('connection.uri', `cannot be a Unix socket when options.topology is ${topology}.`);
     }
-    // One client serves all of them, with the parameters of the first.
+    // One client connects to all of these servers, and uses the parameters of the first connection for each.
     const [first] = endpoints;
     for (const name of ['usesTls', 'db', 'username', 'password'] as const) {
         if (endpoints.every((endpoint) => !endpoint[name] || endpoint[name] === first?.[name])) continue;
