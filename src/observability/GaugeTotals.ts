@@ -1,8 +1,11 @@
 import type { GaugeEvent, GaugeName } from './LockEvent';
 
-/** Combines the gauges of the lock clients that report to one place. Otherwise each would overwrite the others' values. */
+/**
+ * Combines the gauges of several lock clients that report to the same destination. Without it, each client would
+ * overwrite the values of the others.
+ */
 export class GaugeTotals {
-    /** The latest event of each client whose value is not 0. */
+    /** For each gauge, the latest event of each client. Clients whose value is 0 are left out. */
     readonly #shares = new Map<GaugeName, Map<symbol, GaugeEvent>>();
 
     update(event: GaugeEvent): void {
@@ -15,7 +18,7 @@ export class GaugeTotals {
     totalOf(name: GaugeName): number {
         const shares = [...(this.#shares.get(name)?.values() ?? [])];
         if (name === 'lease.oldest_age') return Math.max(0, ...shares.map(({ value }) => value));
-        // Candidates for the same key need only one leader between them.
+        // Count distinct keys, because several candidates for the same key need only one leader.
         if (name === 'election.active') return new Set(shares.flatMap(({ keys }) => keys)).size;
         return shares.reduce((sum, { value }) => sum + value, 0);
     }

@@ -23,7 +23,7 @@ export const GAUGES = [
     'election.overdue',
 ] as const;
 
-/** Begins the name of every metric and trace. */
+/** The prefix of the name of every metric and trace. */
 export const COMPONENT = 'redis_lock';
 
 /**
@@ -34,10 +34,11 @@ export interface LockListener {
     onEvent(event: LockEvent): unknown;
 
     /**
-     * Makes an asynchronous context, such as a span, active in the callback of `withLock`.
+     * Lets the listener run the callback of `withLock` inside an asynchronous context, such as an active span.
      *
-     * @param operation the critical section, after its `start` event
-     * @param run starts the callback. If this method returns without calling it, the callback runs all the same.
+     * @param operation the `critical_section` operation, whose `start` event has already been sent
+     * @param run starts the callback. If this method returns without calling `run`, the lock starts the callback
+     * itself.
      */
     runInScope?(operation: LockOperation, run: () => void): unknown;
 }
@@ -45,27 +46,31 @@ export interface LockListener {
 /** What a {@link LockListener} receives. A minor version may add types, operations, outcomes and metrics. */
 export type LockEvent = StartEvent | EndEvent | LogEvent | CounterEvent | GaugeEvent;
 
-/** Something that takes time. Its `start` and `end` events carry the same object. */
+/** An activity of the lock client that takes time. Its `start` and `end` events carry the same object. */
 export interface LockOperation {
     /**
-     * - `acquire`: an acquiring call, with its wait. Elections are not included.
-     * - `hold`: from a grant to its release or loss, however often it is re-entered. A lock that is left to expire may
-     *   have no `end` event.
-     * - `critical_section`: the callback of `withLock` or `tryWithLock`, and the release.
+     * - `acquire`: a call that acquires a lock, including the time that it waits. Elections are not included.
+     * - `hold`: the time from acquiring a lock until it is released or lost. Reentrant calls do not start another
+     *   `hold`. A lock that is left to expire may have no `end` event.
+     * - `critical_section`: the callback of `withLock` or `tryWithLock`, and the release that follows it.
      */
     readonly name: 'acquire' | 'hold' | 'critical_section';
-    /** Without `options.key_prefix`. */
+    /** The keys of the call, without `options.key_prefix`. */
     readonly keys: readonly string[];
     /** The first argument of the call. */
     readonly context: LockContext;
 }
 
 /**
- * - An `acquire` ends as `acquired`, or as `contended` if a try finds the lock taken.
- * - A `hold` ends as `released`, or as `lost` if its loss or expiry is known before the release.
+ * How an operation has ended.
+ *
+ * - An `acquire` ends as `acquired`, or as `contended` if a call such as `tryAcquire` finds the lock taken.
+ * - A `hold` ends as `released`, or as `lost` if the client learns before the release that the lock was lost or has
+ *   expired.
  * - A `critical_section` ends as `completed`.
- * - An `acquire` or `critical_section` that throws ends as `timeout` or `queue_full` (both `LOCK_TIMEOUT`), as
- *   `aborted` (`LOCK_ABORTED`), or otherwise as `failed`.
+ * - If an `acquire` or a `critical_section` throws, the outcome depends on the error. `LOCK_TIMEOUT` gives `queue_full`
+ *   if too many callers were waiting, and otherwise `timeout`. `LOCK_ABORTED` gives `aborted`. Any other error gives
+ *   `failed`.
  */
 export type Outcome =
     'acquired' | 'contended' | 'released' | 'lost' | 'completed' | 'timeout' | 'queue_full' | 'aborted' | 'failed';
@@ -79,7 +84,7 @@ export interface EndEvent {
     readonly type: 'end';
     readonly operation: LockOperation;
     readonly outcome: Outcome;
-    /** In milliseconds, with a fraction. */
+    /** How long the operation took, in milliseconds. It is not rounded. */
     readonly duration: number;
     /** What was thrown, if the outcome is `failed`. */
     readonly error: unknown;
@@ -102,19 +107,22 @@ export interface LogEvent {
 
 export interface CounterEvent {
     readonly type: 'counter';
-    /** Without the prefix `redis_lock.` */
+    /** The name of the counter, without the prefix `redis_lock.` */
     readonly name: CounterName;
-    /** 0 announces the counter when the client opens. */
+    /**
+     * Normally 1. When the client opens, it sends 0 for each counter, so that the counter exists before its first
+     * event.
+     */
     readonly increment: 0 | 1;
 }
 
 export interface GaugeEvent {
     readonly type: 'gauge';
-    /** Without the prefix `redis_lock.` */
+    /** The name of the gauge, without the prefix `redis_lock.` */
     readonly name: GaugeName;
     /** The current value for one lock client. */
     readonly value: number;
-    /** Tells apart the lock clients that share a listener. */
+    /** Identifies the lock client, for a listener that several clients share. */
     readonly client: symbol;
     /** For `election.active`: the first key of each election that it counts. */
     readonly keys?: readonly string[];

@@ -4,7 +4,10 @@ import type { LockListener, LogEvent } from './LockEvent';
 
 /** A logger such as `console`, or one of pino or winston. Each method receives one string. */
 export interface PlainLogger {
-    /** Receives a line for each grant and release. That of `console` is not called, because no level can mute it. */
+    /**
+     * Receives a line each time a lock is acquired or released. If the logger is `console`, this method is not called,
+     * because `console` has no log level that could mute it.
+     */
     debug?(message: string): unknown;
     info(message: string): unknown;
     warn(message: string): unknown;
@@ -19,7 +22,7 @@ export function loggerListener(logger: PlainLogger): LockListener {
     if ((['info', 'warn', 'error'] as const).some((level) => typeof logger?.[level] !== 'function')) {
         throw badArgument('logger', 'must have the methods info, warn and error, as console has.');
     }
-    // Its methods would take the message for a context.
+    // The methods of a toolkit logger take a context first, and would mistake the message for that context.
     if ('getLevel' in logger && 'fatal' in logger) {
         throw badArgument('logger', 'belongs to the toolkit. Pass it to setReferences instead.');
     }
@@ -31,7 +34,10 @@ export function loggerListener(logger: PlainLogger): LockListener {
     };
 }
 
-/** Loggers disagree about further arguments: pino takes fields before the message, and winston after it. */
+/**
+ * Puts everything into one string, because loggers disagree about further arguments. For example, pino takes fields
+ * before the message, and winston takes them after it.
+ */
 function toLine({ message, context, error }: LogEvent): string {
     const traceId = traceIdOf(context);
     const line = traceId === undefined ? message : `[${formatTraceId(traceId)}] ${message}`;

@@ -21,13 +21,15 @@ import { ToolkitListener } from './ToolkitListener';
 import { outsideCallerContext } from '../util/asyncContext';
 import { monotonicNow, startTimer } from '../util/time';
 
-/** The toolkit's counters cannot ask for a value, so `lease.oldest_age` is published this often while it grows. */
+/**
+ * How often `lease.oldest_age` is published while it grows. The toolkit's counters cannot ask for the current value.
+ */
 const AGE_INTERVAL_MS = 1000;
 
 /** The call and the lock that a log message is about. It is null for a message about the connection to Redis. */
 type LogSubject = { readonly context: LockContext; readonly keys?: LockKeys } | null;
 
-/** Reports one operation to the listeners that were there at its start. */
+/** Reports one operation to the listeners that were registered when the operation started. */
 export class Measurement {
     /** On the monotonic clock. */
     readonly startedAt = monotonicNow();
@@ -40,7 +42,10 @@ export class Measurement {
         emit(listeners, { type: 'start', operation });
     }
 
-    /** Runs the work in the scope of every listener: at once and exactly once, whatever they do. */
+    /**
+     * Runs the work inside the `runInScope` of every listener. The work starts synchronously and runs exactly once,
+     * even if a listener throws, never calls `run`, or calls it twice.
+     */
     run<T>(work: () => T | PromiseLike<T>): Promise<T> {
         const enter = async ([listener, ...others]: readonly LockListener[]): Promise<T> => {
             if (listener === undefined) return work();
@@ -57,7 +62,10 @@ export class Measurement {
         emit(this.#listeners, { type: 'end', operation: this.#operation, outcome, duration, error });
     }
 
-    /** Contention and cancellation are not failures: under overload, a tracer would log a stack for every call. */
+    /**
+     * Ends an operation that has thrown. A timeout or a cancellation is not reported as `failed`, because under
+     * overload a tracer would then log a stack trace for every call.
+     */
     endWithError(error: unknown): Outcome {
         let outcome: Outcome = 'failed';
         if (isLockError(error, 'LOCK_ABORTED')) outcome = 'aborted';
@@ -68,25 +76,26 @@ export class Measurement {
 }
 
 /**
- * Turns what happens in one lock client into events, and passes them to its listeners: the toolkit's components, a
- * plain logger, and those of the application. Without a listener, it creates no event and starts no timer.
+ * Turns what happens in one lock client into events, and passes them to the listeners: the toolkit's components, a
+ * plain logger, and the listeners that the application has added. Without a listener, it creates no event and starts no
+ * timer.
  *
- * No reporting method throws: a faulty listener must not affect locking.
+ * No reporting method throws, because a faulty listener must not affect locking.
  */
 export class Telemetry {
     readonly #client = Symbol('RedisLock');
     #toolkit: ToolkitListener | undefined;
     #logger: LockListener | undefined;
     readonly #added = new Set<LockListener>();
-    /** Those of the above that receive log events. */
+    /** The listeners that receive log events. */
     #logListeners: readonly LockListener[] = [];
-    /** Those that receive the other events. */
+    /** The listeners that receive all other events: operations, counters and gauges. */
     #listeners: readonly LockListener[] = [];
     #areMetricsInitialized = false;
     readonly #gauges = new Map<GaugeName, number>();
     /** The first key of each election that should have a leader. */
     readonly #electionKeys = new Map<object, string>();
-    /** The holds that `lease.oldest_age` covers. */
+    /** The locks that are being renewed automatically, and whose age counts towards `lease.oldest_age`. */
     readonly #renewedHolds = new Set<Measurement>();
     #isAgeUpdateScheduled = false;
     #session: { readonly isConnected: boolean } | undefined;
@@ -128,7 +137,7 @@ export class Telemetry {
         this.#logListeners = [...toolkit.filter(({ logs }) => logs), ...logger, ...this.#added];
         this.#listeners = [...toolkit.filter(({ measures }) => measures), ...this.#added];
         if (!this.#areMetricsInitialized) return;
-        // A former listener would otherwise keep this client's share of the gauges for good.
+        // Send zeros to a removed listener. Otherwise its totals would include this client's last values forever.
         const removed = previous.filter((listener) => !this.#listeners.includes(listener));
         for (const name of GAUGES) emit(removed, { type: 'gauge', name, value: 0, client: this.#client });
         this.initializeMetrics();
@@ -141,7 +150,10 @@ export class Telemetry {
         this.#log(level, subject, undefined, message, args);
     }
 
-    /** Logs a warning about the application or its deployment, the first time only. Without a logger, it becomes a process warning. */
+    /**
+     * Logs a warning about the application or its deployment, but only the first time that this `message` occurs. If
+     * there is no logger, it emits a process warning.
+     */
     warnOnce(subject: LogSubject, message: string, ...args: unknown[]): void {
         if (this.#issuedWarnings.has(message)) return;
         this.#issuedWarnings.add(message);
@@ -199,9 +211,9 @@ export class Telemetry {
     // Operations
 
     /**
-     * Returns undefined if nothing would record the operation.
+     * Starts measuring an operation. Returns undefined if no listener would record it.
      *
-     * @param keys need not have been validated
+     * @param keys the keys as the caller passed them, which may still be invalid
      */
     begin(name: LockOperation['name'], context: LockContext, keys: LockKeys): Measurement | undefined {
         if (this.#listeners.length === 0) return undefined;
@@ -211,7 +223,7 @@ export class Telemetry {
 
     acquireFailed(measurement: Measurement | undefined, error: unknown): void {
         const outcome = measurement?.endWithError(error);
-        // A cancellation is the caller's decision, and shedding load is the application's. Neither counts as an error.
+        // A cancellation is the caller's decision, and a full queue is deliberate load shedding. Neither is an error.
         if (outcome === 'aborted') this.count('acquire.aborted');
         if (outcome === 'failed' || outcome === 'timeout') this.count('acquire.exec_errors');
         if (outcome === 'timeout') this.count('acquire.timeout');
@@ -236,9 +248,9 @@ export class Telemetry {
     }
 
     /**
-     * The automatic renewal of a lock has started or ended.
+     * Records that the automatic renewal of a lock has started or ended.
      *
-     * @param hold undefined if its age is not to be reported
+     * @param hold the measurement of the lock, or undefined if the lock does not count towards `lease.oldest_age`
      */
     renewalChanged(isRenewing: boolean, hold: Measurement | undefined): void {
         if (hold !== undefined) {
@@ -250,7 +262,10 @@ export class Telemetry {
         this.adjustGauge('lease.held', isRenewing ? 1 : -1);
     }
 
-    /** The timer is never stopped, because restarting it for every short hold would cost more. */
+    /**
+     * A release does not stop this timer, because restarting it for every short hold would cost more than letting it
+     * fire.
+     */
     #scheduleAgeUpdate(): void {
         if (this.#isAgeUpdateScheduled) return;
         this.#isAgeUpdateScheduled = true;
@@ -288,7 +303,7 @@ export class Telemetry {
     /**
      * Publishes whether the client is connected, now and at each start or end of an outage.
      *
-     * @param session the client's latest, even if it has failed to open. Undefined once the client is closed.
+     * @param session the client's latest session, even if it has failed to open. Undefined once the client is closed.
      */
     observeConnection(session: { readonly isConnected: boolean } | undefined): void {
         this.#session = session;
@@ -296,7 +311,7 @@ export class Telemetry {
         this.#setGauge('client.disconnected', Number(session?.isConnected === false));
     }
 
-    /** A closed client is not expected to be connected, or to have a leader. */
+    /** Resets the connection gauges and `election.active`, so that a closed client does not trigger alerts. */
     clientClosed(): void {
         this.observeConnection(undefined);
         this.#electionKeys.clear();
@@ -315,7 +330,7 @@ export class Telemetry {
     }
 }
 
-/** Listeners get a copy of the keys, because they could change the array. The keys need not have been validated. */
+/** Copies the keys for an event, because a listener could change the array. Values that are not strings are dropped. */
 function copyKeys(keys: LockKeys): string[] {
     return [keys].flat().filter((key) => typeof key === 'string');
 }

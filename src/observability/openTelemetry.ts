@@ -17,7 +17,7 @@ import type { CounterName, EndEvent, LockEvent, LockListener, LockOperation } fr
 
 const SCOPE = 'pip-services4-redis-lock-node';
 
-/** The SDK's default buckets are meant for milliseconds. */
+/** The histogram buckets, in seconds. The SDK's default buckets are meant for milliseconds. */
 const BUCKETS_S = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300];
 
 /** The attributes that the listener sets itself. Prometheus turns dots into underscores, so both spellings collide. */
@@ -121,7 +121,7 @@ class OpenTelemetryListener implements LockListener {
     #start(operation: LockOperation): void {
         const custom = this.#customAttributesFor(operation.keys);
         this.#customAttributes.set(operation, custom);
-        // A hold can outlast its request, and may never be seen to end.
+        // A hold gets no span, because it can outlast the request that started it, and may have no `end` event.
         if (operation.name === 'hold') return;
         const tracer = (this.#options.tracerProvider ?? trace.getTracerProvider()).getTracer(SCOPE);
         const attributes = { ...custom, [`${COMPONENT}.keys`]: [...operation.keys] };
@@ -168,7 +168,10 @@ class OpenTelemetryListener implements LockListener {
         process.emitWarning(message, 'RedisLockWarning');
     }
 
-    /** Looks the provider up each time, because a meter from before the start of the SDK never records anything. */
+    /**
+     * Returns the instruments of the current meter provider. The provider is looked up each time, because a meter that
+     * was created before the SDK started never records anything.
+     */
     #instruments(): Instruments {
         const provider = this.#options.meterProvider ?? metrics.getMeterProvider();
         const instruments = instrumentsByProvider.get(provider) ?? createInstruments(provider);
