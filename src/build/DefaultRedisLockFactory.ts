@@ -4,8 +4,8 @@ import { RedisLock } from '../lock/RedisLock';
 /**
  * Creates a {@link RedisLock} for the descriptor `pip-services:lock:redis:*:1.0`.
  *
- * The factory that is added last wins, so add this one after `DefaultRedisFactory` of pip-services4-redis-node, which
- * registers the same descriptor.
+ * `DefaultRedisFactory` of pip-services4-redis-node registers the same descriptor. If you use both factories, add this
+ * one last, because the container prefers the factory that was added last.
  *
  * @example
  * ```ts
