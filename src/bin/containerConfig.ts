@@ -53,7 +53,8 @@ function readComponents(path: string): Component[] {
             return descriptor ? [{ descriptor: Descriptor.fromString(descriptor), config }] : [];
         });
     } catch (error) {
-        // A YAML error quotes the file, which may contain a password. Even its first line does, for `*alias` or `!tag`.
+        // A YAML error quotes the file, which may contain a password. Even the first line of the error can quote a
+        // value that starts with `*` or `!`. So keep only the position of the error.
         const [summary = ''] = (error as Error).message.split('\n');
         throw new UsageError(summary.replace(/YAMLException: .*?( \(\d+:\d+\))?$/, 'invalid YAML$1'), { cause: error });
     }
@@ -71,7 +72,7 @@ function selectLock(path: string, locks: readonly Component[], name: string | un
     return lock;
 }
 
-/** Returns the full names of the parameters called `parameter` whose value none of the sources declares. */
+/** Returns the full name of each `discovery_key` or `store_key` parameter whose value none of the sources declares. */
 function findUnresolved(config: ConfigParams, parameter: string, sources: readonly Component[]): string[] {
     const declared = sources.flatMap((source) => source.config.getSectionNames());
     return config.getKeys().filter((name) => {

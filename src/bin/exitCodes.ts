@@ -2,7 +2,9 @@ import { constants } from 'node:os';
 import { isLockError } from '../errors';
 import type { LockErrorCode } from '../errors';
 
-/** Codes from 64 up follow sysexits.h, so that callers of `run` can tell them from the usual codes of a command. */
+/**
+ * The codes from 64 up follow sysexits.h, so that a caller of `run` can tell them from a command's usual exit codes.
+ */
 export const ExitCode = {
     OK: 0,
     FAILURE: 1,
@@ -13,7 +15,7 @@ export const ExitCode = {
     LOCK_LOST: 76,
 } as const;
 
-/** Any other lock error is caused by an argument or by the configuration. */
+/** A lock error that is not listed here is caused by an argument or by the configuration, and exits with `USAGE`. */
 const EXIT_CODE_BY_ERROR: Partial<Record<LockErrorCode, number>> = {
     LOCK_TIMEOUT: ExitCode.LOCK_BUSY,
     LOCK_LOST: ExitCode.LOCK_LOST,

@@ -4,14 +4,19 @@ import { formatTable } from './output';
 
 export const EMPTY_CELL = '-';
 
-/** With these limits a table fits 100 columns. They admit a UUID, and the name of a typical Kubernetes pod. */
+/**
+ * With these limits a table fits 100 columns. They leave room for a UUID, and for the name of a typical Kubernetes pod.
+ */
 const MAX_TRACE_ID_WIDTH = 36;
 const MAX_HOST_WIDTH = 23;
 
 const SHORT_ID_LENGTH = 8;
 const CALLER_HEADERS = ['MODE', 'HOST', 'PID', 'TRACE ID'];
 
-/** Stands for a holder id in tables and in `release --holder`. Unlike that, it needs no quoting in a shell. */
+/**
+ * Returns the short id that identifies a holder in tables and in `release --holder`. Unlike the full holder id, it
+ * needs no quoting in a shell.
+ */
 export function shortIdOf({ holderId }: LockHolder): string {
     return createHash('sha256').update(holderId).digest('hex').slice(0, SHORT_ID_LENGTH);
 }
@@ -21,7 +26,10 @@ export function formatHolders(holders: readonly LockHolder[]): string {
     return formatTable([['HOLDER', 'HELD', ...CALLER_HEADERS], ...rows]);
 }
 
-/** A later version may add members to the holders of a shared lock or semaphore. Their text is never displayed. */
+/**
+ * Explains the holders of a shared lock or semaphore that this version cannot parse, for example because a later
+ * version wrote them. Their values are never displayed.
+ */
 export function formatUnreadableMembers(count: number): string {
     return (
         `Further entries of this lock that this version cannot read: ${count}.\n` +
@@ -42,13 +50,13 @@ function callerCells(caller: LockWaiter): string[] {
     return [caller.mode, formatHost(caller), String(caller.pid), formatTraceId(caller)];
 }
 
-/** Replicas differ at the end of a pod's name, and at the beginning of a DNS name. */
+/** Shortens a host name in the middle, because pod names differ at their end, and DNS names at their beginning. */
 export function formatHost({ host }: LockWaiter): string {
     const half = Math.floor(MAX_HOST_WIDTH / 2);
     return host.length > MAX_HOST_WIDTH ? `${host.slice(0, half)}…${host.slice(-half)}` : host;
 }
 
-/** Keeps the beginning, which suffices to search a log. */
+/** Shortens a trace id to its beginning, which is enough to search a log. */
 export function formatTraceId({ traceId = EMPTY_CELL }: LockWaiter): string {
     return traceId.length > MAX_TRACE_ID_WIDTH ? `${traceId.slice(0, MAX_TRACE_ID_WIDTH - 1)}…` : traceId;
 }
@@ -57,7 +65,7 @@ export function formatAge(time: Date): string {
     return formatDuration(Date.now() - time.getTime());
 }
 
-/** The two largest units, for example `45s`, `3m 5s` or `26h 10m`. */
+/** Formats a duration in its two largest units, for example `45s`, `3m 5s` or `26h 10m`. */
 export function formatDuration(milliseconds: number): string {
     const seconds = Math.max(0, Math.round(milliseconds / 1000));
     const minutes = Math.floor(seconds / 60);

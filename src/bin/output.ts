@@ -17,8 +17,8 @@ export function printJson(value: unknown): void {
 }
 
 /**
- * Prints one line to standard error, without the credentials of any URI in it. A password may contain any character,
- * so this removes as much as could belong to it.
+ * Prints one line to standard error, and masks the credentials of any URI in it. A password may contain any character,
+ * so everything that could be part of the password is masked.
  */
 export function printMessage(message: string): void {
     const redacted = message.replace(/(password=).*/is, '$1***').replace(/\/\/(?!user:password@host).*@/s, '//***@');
@@ -34,7 +34,10 @@ export async function confirm(question: string): Promise<boolean> {
     return answer.done !== true && /^y(es)?$/i.test(answer.value.trim());
 }
 
-/** Avoids `process.stderr`, which makes a pipe non-blocking. A child process that shares it would then lose output. */
+/**
+ * Writes directly to the file descriptor. Using `process.stderr` would make a pipe non-blocking, and a child process
+ * that shares the pipe could then lose output.
+ */
 export function writeStderr(text: string): void {
     try {
         writeFileSync(STDERR, text);
@@ -70,7 +73,10 @@ function longest(texts: readonly string[]): number {
     return texts.reduce((length, text) => Math.max(length, text.length), 0);
 }
 
-/** Keys and trace ids are untrusted, and a terminal would obey control characters in them. The escapes are valid JSON. */
+/**
+ * Escapes control characters, which a terminal would obey. Keys and trace ids are untrusted, and may contain them. The
+ * escapes are also valid in JSON.
+ */
 function escapeControls(text: string): string {
     return text.replace(/\p{Cc}/gu, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`);
 }

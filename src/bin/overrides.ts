@@ -12,7 +12,7 @@ export interface OverrideOptions {
     readonly set?: readonly string[];
 }
 
-/** The parameters of the same section that take precedence over a parameter. */
+/** For each parameter, the other parameters of its section that take precedence over it. */
 const SHADOWED_BY = new Map([
     ...['host', 'ip', 'port'].map((name): [string, string[]] => [name, ['uri', 'discovery_key']]),
     ['uri', ['discovery_key']],
@@ -44,7 +44,12 @@ export function hasAddress(overrides: ConfigParams): boolean {
     return overrides.getKeys().some((name) => /^connections\.|^connection\.(host|ip|uri|discovery_key)$/.test(name));
 }
 
-/** @throws UsageError if an override would have no effect, which would leave the command working on another server */
+/**
+ * Returns the configuration with the overrides applied.
+ *
+ * @throws UsageError if an override would have no effect, such as `connection.host` next to `connection.uri`. The
+ * command would otherwise work on a different server than the user intended.
+ */
 export function applyOverrides(base: ConfigParams, overrides: ConfigParams): ConfigParams {
     const config = withConnectionSection(base);
     for (const name of overrides.getKeys()) config.put(name, overrides.get(name));

@@ -6,7 +6,9 @@ import { errorCode } from '../errors';
 const KILL_TIMEOUT_MS = 5000;
 const POLL_INTERVAL_MS = 50;
 
-/** A process of another user denies signals, and runs on. */
+/**
+ * `denied` means that the process is still running, but that we may not signal it because it belongs to another user.
+ */
 type SignalOutcome = 'delivered' | 'denied' | 'exited';
 
 interface ProcessInfo {
@@ -14,17 +16,17 @@ interface ProcessInfo {
     readonly parent: number;
     readonly group: number;
     readonly session: number;
-    /** Clock ticks since boot. It tells a process from a later one with the same pid. */
+    /** In clock ticks since boot. It distinguishes the process from a later process that reuses its pid. */
     readonly startTime: number;
     readonly isZombie: boolean;
 }
 
 /**
- * A command and the processes that it starts.
+ * A command and all the processes that it starts, which are called the members of the tree.
  *
- * A descendant can lose its parent, leave its process group and session, and replace its environment, so no single one
- * of these identifies it. A process is a member if any of them links it to the tree, and then stays one: the SIGTERM
- * that ends its parent may cut its last link.
+ * No single property identifies a descendant, because a process can lose its parent, leave its process group and
+ * session, and replace its environment. A process is therefore a member if any of these properties links it to the
+ * tree. Members are remembered, because the SIGTERM that ends a parent may remove the last link to its child.
  */
 export class ProcessTree {
     readonly #pid: number;
@@ -49,16 +51,17 @@ export class ProcessTree {
     /**
      * Sends a signal to every member. Signal 0 only checks that they exist.
      *
-     * @returns whether any was still running, even if it denied the signal
+     * @returns whether any member was still running, including a member that we may not signal
      */
     signal(signal: NodeJS.Signals | 0): boolean {
         return this.#findTargets().filter((pid) => trySignal(pid, signal) !== 'exited').length > 0;
     }
 
     /**
-     * Stops every member with SIGSTOP, which cannot be ignored. Repeats, because a member may fork before it stops.
+     * Stops every member with SIGSTOP, which cannot be ignored. It repeats until it finds no new member, because a
+     * member may fork before it stops.
      *
-     * @returns false if a member denied the signal. Others may have been stopped.
+     * @returns false if we may not signal a member. Other members may already have been stopped.
      */
     suspend(): boolean {
         const stopped = new Set<number>();
@@ -74,13 +77,14 @@ export class ProcessTree {
     }
 
     /**
-     * Sends SIGTERM, then SIGKILL if necessary, and resolves when every member has exited, also one that denies both.
+     * Sends SIGTERM, then SIGKILL if necessary, and resolves when every member has exited. If we may not signal a
+     * member, this waits until that member exits by itself.
      *
      * @param timeLeft returns the milliseconds within which the members must be gone, or Infinity
      */
     async terminate(timeLeft: () => number): Promise<void> {
         const killAt = performance.now() + KILL_TIMEOUT_MS;
-        // One interval until the next poll, and one for the signal to take effect.
+        // Send SIGKILL two intervals before the time runs out: one until the next poll, and one for the signal to work.
         const mustKill = (): boolean => performance.now() >= killAt || timeLeft() <= 2 * POLL_INTERVAL_MS;
         this.signal('SIGTERM');
         // A stopped process handles SIGTERM only once it continues.
@@ -88,7 +92,10 @@ export class ProcessTree {
         while (this.signal(mustKill() ? 'SIGKILL' : 0)) await sleep(POLL_INTERVAL_MS);
     }
 
-    /** Only Linux lists processes in /proc. Elsewhere the best target is the process group, written as a negative pid. */
+    /**
+     * Returns the pids to signal. Only Linux lists processes in /proc. Elsewhere, the target is the command's process
+     * group, written as a negative pid, or only the command if it shares our group.
+     */
     #findTargets(): number[] {
         if (!existsSync('/proc/self/stat')) return [this.#isDetached ? -this.#pid : this.#pid];
         const pids = readdirSync('/proc').map(Number).filter(Number.isInteger);
@@ -111,10 +118,11 @@ export class ProcessTree {
         return [...members].map(({ pid }) => pid);
     }
 
-    /** Whether a process is a member regardless of which others are alive. */
+    /** Whether a process can be recognized as a member by itself, without a link to another living member. */
     #isKnownMember({ pid, parent, group, session, startTime }: ProcessInfo): boolean {
         if (this.#startTimes.get(pid) === startTime || session === this.#pid) return true;
-        // On a terminal the command shares our group. If that group was created for us, its orphans are the command's.
+        // On a terminal, the command shares our process group. If we lead that group, an orphan in it is assumed to
+        // come from the command.
         if (!this.#isDetached && group === process.pid && readProcess(parent)?.session !== session) return true;
         return readProcFile(pid, 'environ')?.includes(this.#envMarker) ?? false;
     }

@@ -133,7 +133,10 @@ function addConnectionOptions(command: Command): void {
         .addHelpText('after', CONNECTION_HELP);
 }
 
-/** The command would otherwise work on the default server, and print the URI's password as part of the key. */
+/**
+ * Rejects a URI in place of the key. The command would otherwise work on the default server, and would print the URI's
+ * password as part of the key.
+ */
 function rejectUriAsKey(key = ''): void {
     if (/^(redis|valkey)s?:\/\//i.test(key)) throw new UsageError('Expected a key, not a URI. Use REDIS_URI or --uri.');
 }

@@ -5,14 +5,15 @@ import { printMessage } from './output';
 import { createProgram } from './program';
 
 async function main(): Promise<void> {
-    // Node.js would print the lock's warnings through `process.stderr`: see `writeStderr`.
+    // Node.js would print the lock's warnings through `process.stderr`, which we avoid. `writeStderr` explains why.
     process.removeAllListeners('warning').on('warning', ({ message }) => printMessage(message));
     try {
         await createProgram().parseAsync();
     } catch (error) {
         process.exitCode = report(error);
     }
-    // After Ctrl-C, a calling shell script stops only if its child was terminated by the signal itself.
+    // Die from SIGINT instead of exiting with a code. After Ctrl-C, a calling shell script stops only if the signal
+    // itself terminated its child.
     if (process.exitCode === exitCodeForSignal('SIGINT')) {
         process.removeAllListeners('SIGINT').kill(process.pid, 'SIGINT');
     }

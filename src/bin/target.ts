@@ -9,7 +9,7 @@ import { UsageError } from './exitCodes';
 import { applyOverrides, hasAddress, readOverrides } from './overrides';
 import type { OverrideOptions } from './overrides';
 
-/** For a store that is open only for a few requests, which report their own failures. */
+/** A listener for a store that is open only for a few requests. Those requests report their own failures. */
 export const IGNORE_EVENTS: StoreListener = {
     onNotification: () => undefined,
     onConnectionLost: () => undefined,
@@ -31,8 +31,9 @@ export interface Target {
 /**
  * Combines the flags, the file of `--config` and the environment, in that order of precedence.
  *
- * With a file, `REDIS_LOCK_KEY_PREFIX` never applies, and `REDIS_URI` only if the file's connection cannot be resolved.
- * A variable left over in a shell must not redirect the command to a key or a server that the service does not use.
+ * With a file, `REDIS_LOCK_KEY_PREFIX` is ignored, and `REDIS_URI` applies only if the file's connection cannot be
+ * resolved. A variable that is left over in a shell must not redirect the command to a key or a server that the service
+ * does not use.
  */
 export function resolveTarget(options: TargetOptions): Target {
     const overrides = readOverrides(options);
@@ -83,7 +84,10 @@ export async function withLockClient<T>(target: Target, action: (lock: RedisLock
     }
 }
 
-/** Runs an action with an open store, which unlike the lock client exposes foreign values, and closes it afterwards. */
+/**
+ * Runs an action with an open store, and closes the store afterwards. Unlike the lock client, the store exposes values
+ * that this library did not write.
+ */
 export async function withStore<T>(target: Target, action: (store: LockStore) => Promise<T>): Promise<T> {
     const store = await createStore(createConnectionFactory(target), null);
     try {
@@ -101,7 +105,10 @@ export function createConnectionFactory(target: Target): ConnectionFactory {
     return connectionFactory;
 }
 
-/** Keeps the file's options. It also keeps its credentials, unless the URI has some or they cannot be resolved. */
+/**
+ * Replaces the file's connection with a URI, and keeps the file's options. The file's credentials are kept too, unless
+ * the URI has its own or they cannot be resolved.
+ */
 function replaceConnection({ config, references, unresolved }: ContainerConfig, uri: string): Target {
     const dropped = new Set(['connection', 'connections', ...unresolved.map(sectionOf)]);
     if (uri.includes('@')) dropped.add('credential').add('credentials');

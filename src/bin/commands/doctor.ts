@@ -26,7 +26,9 @@ function toRows({ status, check, message, remedy }: Finding): string[][] {
     return lines.map((line, index) => (index === 0 ? [status, check, line] : ['', '', line]));
 }
 
-/** Breaks text between words on a terminal. Elsewhere each message stays on one line, for grep. */
+/**
+ * Wraps text to the width of a terminal. In a pipe or a file, each message stays on one line, so that grep finds it.
+ */
 function wrap(text: string): string[] {
     if (!process.stdout.isTTY) return [text];
     const width = Math.max(MIN_DETAILS_WIDTH, process.stdout.columns - LABELS_WIDTH);

@@ -7,7 +7,7 @@ const FOREIGN_NOTE =
     'This library did not write the value of this key, so it is not shown.\n' +
     'It is either a lock of another library or application data.';
 
-/** Prints the state of one key, including a holder that `list` cannot see. */
+/** Prints the state of one key. Unlike `list`, it also shows a key that another library has locked. */
 export async function inspect(lock: RedisLock, key: string, options: { readonly json?: boolean }): Promise<number> {
     const info = await lock.inspect(null, key);
     if (options.json) printJson(info);
@@ -39,7 +39,7 @@ function formatLock({ key, holders, waiters, firstWaiters, expiresIn }: LockInfo
     return [formatTable(summary), ...details].join('\n\n');
 }
 
-/** Redis cannot tell whether a holder is renewing, so the remaining TTL is never shown without that caveat. */
+/** Redis cannot tell whether a holder is still renewing its lock, so the remaining TTL always says "unless renewed". */
 function formatExpiry(expiresIn: number): string {
     return expiresIn === Infinity ? 'never' : `in ${formatDuration(expiresIn)} unless renewed`;
 }

@@ -49,7 +49,7 @@ export async function release(store: LockStore, key: string, options: ReleaseOpt
         const question = 'A release does not stop the holder, so two may then run at once. Release it?';
         if (!(await confirm(question))) return fail('Nothing was released.');
     }
-    // A holder that has taken over while the question was open keeps its lock.
+    // Release only the holders that were found above. A new holder that took over during the question keeps its lock.
     return releaseHolders(store, key, ownHolders);
 }
 
@@ -70,7 +70,7 @@ async function deleteForeignLock(store: LockStore, key: string): Promise<number>
     }
     const values = holderIds.filter((id) => parseHolderId(id) === undefined);
     const releases = await Promise.all(values.map((value) => store.release(forcedRelease(key, value))));
-    // The store truncates long values, so the comparison fails for those too.
+    // A release deletes the key only if its value is unchanged. The store truncates long values, so those never match.
     if (!releases.includes(true)) {
         return fail(`Key "${key}" was not deleted: its value has changed, or is too large to be a lock.`);
     }

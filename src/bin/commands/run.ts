@@ -22,7 +22,7 @@ export interface RunOptions {
 }
 
 const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
-/** Ctrl-Z, and a background job's use of the terminal. */
+/** The signals that suspend a job: Ctrl-Z, and reading from or writing to the terminal in the background. */
 const STOP_SIGNALS = ['SIGTSTP', 'SIGTTIN', 'SIGTTOU'] as const;
 const HAS_TERMINAL = [0, 1, 2].some((descriptor) => isatty(descriptor));
 
@@ -55,12 +55,14 @@ export async function run(
     const announceWait = (): void => printMessage(`Waiting for lock "${key}". "redis-lock inspect" shows its holder.`);
     const notice = timeout > WAIT_NOTICE_MS ? setTimeout(announceWait, WAIT_NOTICE_MS) : undefined;
     try {
-        // A service's options.max_waiters sheds requests, but a job must not be dropped.
+        // Ignore the service's options.max_waiters. It is meant to shed requests under load, but a job must not be
+        // dropped.
         const terms = { timeout, ttl, renewDeadline, minHoldTime, maxHoldTime, permits, signal, maxWaiters: Infinity };
         return await lock.withLock(null, key, terms, (lease) => {
             clearTimeout(notice);
             isRunning = true;
-            // With a listener for SIGTTOU, a message that we write from the background could be retried forever.
+            // Remove the listeners for stop signals afterwards. With a listener for SIGTTOU, a message that we write
+            // from the background could be retried forever.
             return supervise(command, lease, signal).finally(() => {
                 for (const name of STOP_SIGNALS) process.removeAllListeners(name);
             });
@@ -92,19 +94,20 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
     const terminate = (): void => {
         termination ??= tree.terminate(() => timeToStop(lease));
     };
-    // A stopped supervisor renews nothing, so the command must never run while it is stopped. This is set up
-    // before the command starts, to leave no gap. The handler runs in a later tick, when `tree` exists.
+    // While this process is suspended, it cannot renew the lock, so the command must be suspended too. The handler is
+    // installed before the command starts, to leave no gap. It runs in a later tick, when `tree` exists.
     onStopSignal((stopThisProcess) => {
         if (tree.suspend()) stopThisProcess();
         if (lease.isHeld()) tree.signal('SIGCONT');
         else terminate();
     });
 
-    // An abort listener would never learn of an earlier loss.
+    // Check for a loss now, because the abort listener below is not called if the signal has already aborted.
     lease.signal.throwIfAborted();
     const child = spawn(file, args, { env, stdio: 'inherit', detached: isDetached });
     if (child.pid === undefined) return reportSpawnFailure(file, (await once(child, 'error'))[0]);
-    // From here on, an error only reports a signal that was denied, as by a command of another user. It runs on.
+    // From here on, an error only means that a signal was denied, for example because the command runs as another user.
+    // The command keeps running.
     child.on('error', () => undefined);
     const tree = new ProcessTree(child.pid, isDetached, `${markerName}=${fencingToken}`);
     onSignal((signal) => {
@@ -120,18 +123,24 @@ async function supervise(command: readonly string[], lease: Lease, interrupted: 
 
     // Ctrl-C can end the command before our own handler has run.
     await sleep(0);
-    // An interrupted command must leave nothing running without the lock. One that completed may have started a daemon.
+    // If the command was interrupted, none of its processes may keep running without the lock. If it completed
+    // normally, leave them alone, because it may have started a daemon on purpose.
     if (code === null || interrupted.aborted || !lease.isHeld()) terminate();
     await termination;
     return code ?? exitCodeForSignal(signal);
 }
 
-/** After failed renewals, the key keeps a successor out until it expires. Any other termination has no such limit. */
+/**
+ * Returns how many milliseconds the command has left to stop. If renewals have failed, the key still keeps other
+ * callers out until it expires, so the command must be gone by then. In every other case there is no such deadline.
+ */
 function timeToStop(lease: Lease): number {
     return lease instanceof LeaseHandle && lease.grant.hasFailedToRenew() ? lease.grant.untilExpiry() : Infinity;
 }
 
-/** Unlike `once`, it does not reject on an error event. The signal is null unless the code is. */
+/**
+ * Resolves when the child exits, with either a code or a signal. Unlike `once`, it does not reject on an error event.
+ */
 function exitOf(child: ChildProcess): Promise<[code: number | null, signal: NodeJS.Signals]> {
     return new Promise((resolve) => child.on('exit', (code, signal) => resolve([code, signal as NodeJS.Signals])));
 }
@@ -143,23 +152,32 @@ function reportSpawnFailure(file: string, error: unknown): number {
     return isMissing ? 127 : 126;
 }
 
-/** These ask a command to do something, such as reopen its log. They would kill descendants that do not expect them. */
+/**
+ * Tests for the signals that ask a command to do something, such as reopen its log. They are forwarded only to the
+ * command itself, because they would kill descendants that do not expect them.
+ */
 function isUserSignal(signal: NodeJS.Signals): boolean {
     return signal === 'SIGUSR1' || signal === 'SIGUSR2';
 }
 
 function onSignal(handler: (signal: NodeJS.Signals) => void): void {
     for (const signal of FORWARDED_SIGNALS) {
-        // Node.js resets the "ignore SIGHUP" that nohup sets up. Having no terminal is the remaining sign of nohup.
+        // nohup makes a process ignore SIGHUP, but Node.js undoes that at startup. So if there is no terminal, we
+        // assume nohup and ignore the signal ourselves.
         const isIgnored = signal === 'SIGHUP' && !HAS_TERMINAL;
         process.on(signal, isIgnored ? () => undefined : handler);
     }
 }
 
-/** @param handler gets a function that stops this process, and returns when it continues */
+/**
+ * Handles the signals that suspend a job.
+ *
+ * @param handler receives a function that suspends this process. That function returns when the process is resumed.
+ */
 function onStopSignal(handler: (stopThisProcess: () => void) => void): void {
     for (const signal of STOP_SIGNALS) {
-        // Unlike SIGSTOP, the signal's default action does nothing if there is no shell that could continue us.
+        // Raise the same signal again, without our listener. Unlike SIGSTOP, its default action does nothing if there
+        // is no shell that could resume this process.
         const stopThisProcess = (): void => {
             process.off(signal, listener).kill(process.pid, signal);
             process.on(signal, listener);

@@ -1,6 +1,9 @@
 /** What a check concludes. */
 export interface Verdict {
-    /** `error`: locks fail, or can be lost in normal operation. `warning`: they work, with a weakness. */
+    /**
+     * `error` means that locks fail, or can be lost in normal operation. `warning` means that they work, with a
+     * weakness.
+     */
     readonly status: 'ok' | 'warning' | 'error';
     readonly message: string;
     readonly remedy?: string;

@@ -4,10 +4,10 @@ import { checkFailover, checkRestart } from './guarantees';
 import type { Observations } from './observe';
 
 const MAX_CLOCK_SKEW_MS = 1000;
-/** The skew is derived from one fencing token. */
+/** The clock skew is derived from a single fencing token, so it describes only the server that issued the token. */
 const UNSEEN_CLOCKS = 'This check cannot see the clocks of replicas or other nodes.';
 
-/** The checks by name, in the order of the report. One that has nothing to judge returns no verdict. */
+/** The checks by name, in the order of the report. A check that has nothing to judge returns no verdict. */
 const CHECKS: Record<string, (observations: Observations) => Verdict[]> = {
     connection: checkConnections,
     locking: checkLocking,

@@ -1,4 +1,7 @@
-/** States whether mutual exclusion survives a restart and a failover. docs/guarantees.md has the full conditions. */
+/**
+ * States whether mutual exclusion survives a restart and a failover. The full conditions are in
+ * docs/guarantees.md#restart-and-failover.
+ */
 import type { Settings } from '../../config/settings';
 import { ok, warning } from './Finding';
 import type { Verdict } from './Finding';
@@ -26,7 +29,7 @@ export function checkFailover(observations: Observations): Verdict[] {
     if (primaries.length === 0) return [];
     if (settings.topology === 'redlock') return judgeRedlock(observations);
 
-    // options.replicas applies to every primary of a Cluster, so no value would be right for all of these.
+    // options.replicas applies to every primary of a Cluster. If their numbers of replicas differ, no value fits all.
     const counts = primaries.flatMap((primary) => connectedReplicas(primary) ?? []);
     if (settings.replicas === 0 && new Set(counts).size > 1) {
         return [

@@ -31,7 +31,7 @@ export interface PrimaryObservation {
 }
 
 export type LockingObservation =
-    /** `clockSkew` is how many milliseconds the server's clock is at least ahead of ours; negative if it is behind. */
+    /** `clockSkew` is a lower bound, in milliseconds, on how far the server's clock is ahead. Negative means behind. */
     { readonly status: 'works'; readonly clockSkew: number } | { readonly status: 'failed'; readonly reason: string };
 
 /** @param key a key that may be locked briefly */
@@ -65,7 +65,8 @@ async function observeLocking(target: Target, key: string, settings: Settings): 
 }
 
 /**
- * Acquires, contends, renews and releases, so that a missing permission for any of these shows.
+ * Acquires a lock, tries to acquire it a second time, renews it and releases it. That reveals a missing permission for
+ * any of these steps.
  *
  * @returns the clock skew, derived from the fencing token, which is the server's time in microseconds
  */
@@ -81,7 +82,7 @@ async function exerciseLock(
     await lock.tryAcquire(null, key);
     await lease.renew();
     await lease.release();
-    // Only a server time outside the round trip is evidence of skew.
+    // The server read its clock between `sentAt` and `receivedAt`. Only a time outside that range shows a skew.
     const serverTime = Math.round(lease.fencingToken / 1000);
     return serverTime - Math.min(Math.max(serverTime, sentAt), receivedAt);
 }
