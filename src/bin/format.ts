@@ -33,7 +33,7 @@ export function formatHolders(holders: readonly LockHolder[]): string {
 export function formatUnreadableMembers(count: number): string {
     return (
         `Further entries of this lock that this version cannot read: ${count}.\n` +
-        'Each takes a permit until it expires. Once no other holder is left, "release --force" removes them.'
+        'Each entry takes a permit until it expires. Once no other holder is left, "release --force" removes them.'
     );
 }
 

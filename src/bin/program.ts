@@ -19,12 +19,14 @@ const CONNECTION_HELP = `
 Put a password in REDIS_URI (redis://user:password@host), because other users of
 this machine can see --uri and --set in ps.
 
-The flags override --config. Use the key prefix of your service, or the command
-works on other keys. REDIS_LOCK_KEY_PREFIX applies only without --config.`;
+Use the same key prefix as your service. Otherwise the command works on
+different keys, and does not see or exclude the service's locks.
+
+The flags override --config. REDIS_LOCK_KEY_PREFIX applies only without --config.`;
 
 const RUN_HELP = `
-The lock is renewed while the command runs. If it is lost, the command is
-terminated. The fencing token is in REDIS_LOCK_FENCING_TOKEN.
+The lock is renewed while the command runs. If the lock is lost, the command is
+terminated. The command gets the fencing token in REDIS_LOCK_FENCING_TOKEN.
 
 The exit code is that of the command, or:
   64  usage error           75  the lock is held by another process
@@ -63,7 +65,7 @@ function declareRun(program: Command): Command {
         .option('--ttl <ms>', 'how long the lock outlives a crash (default: options.ttl, or 30000)', parseInteger)
         .option(
             '--renew-deadline <ms>',
-            'terminate the command if not renewed for this long (default: 2/3 of the TTL)',
+            'terminate the command if the lock is not renewed for this long (default: 2/3 of the TTL)',
             parseInteger,
         )
         .option('--min-hold-time <ms>', 'hold the lock at least this long, even if the command ends', parseInteger)
@@ -104,7 +106,9 @@ function declareRelease(program: Command): Command {
         .command('release')
         .description('force-release a lock')
         .argument('<key>')
-        .addOption(new Option('--holder <id>', 'release only this HOLDER from list, or this owner').conflicts('force'))
+        .addOption(
+            new Option('--holder <id>', 'release only this holder (an id from "list", or an owner)').conflicts('force'),
+        )
         .option('--force', 'also delete a value that this library did not write')
         .action(async (key: string, options: TargetOptions & ReleaseOptions) => {
             process.exitCode = await withStore(resolveTarget(options), (store) => release(store, key, options));
@@ -115,7 +119,7 @@ function declareDoctor(program: Command): Command {
     return program
         .command('doctor')
         .description('check a deployment and its guarantees')
-        .argument('[key]', 'a key that may be locked briefly', 'redis-lock-doctor')
+        .argument('[key]', 'a key that the check may lock briefly', 'redis-lock-doctor')
         .option('--json', 'print JSON')
         .action(async (key: string, options: ReportOptions) => {
             process.exitCode = await doctor(resolveTarget(options), key, options);

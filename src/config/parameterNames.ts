@@ -46,10 +46,16 @@ const FOREIGN_NAMES: readonly (readonly [names: readonly string[], remedy: strin
     [['db', 'database'], 'Use options.db_num.'],
     [['prefix', 'namespace'], 'Use options.key_prefix.'],
     [['lockTimeout', 'lockDuration', 'duration'], 'Use options.ttl.'],
-    [['retryDelay', 'retryInterval'], 'Waiters are notified. Where they must poll, options.retry_timeout applies.'],
+    [
+        ['retryDelay', 'retryInterval'],
+        'Waiters are notified when a lock is released. If they have to poll, options.retry_timeout sets the interval.',
+    ],
     [['retryCount', 'acquireTimeout', 'acquireAttemptsLimit'], 'Pass the option timeout to each call.'],
     [['timeout'], 'Use options.connect_timeout for connecting, and pass the option timeout to each call for waiting.'],
-    [['minHoldTime', 'renewDeadline', 'permits', 'mode', 'owner', 'signal'], 'It is an option of each call.'],
+    [
+        ['minHoldTime', 'renewDeadline', 'permits', 'mode', 'owner', 'signal'],
+        'It is an option of each call, so pass it to a method such as acquire or withLock.',
+    ],
     [['sentinels'], 'List the Sentinels in connections, and set options.topology and options.sentinel_name.'],
     [['name', 'masterName'], 'The name that the Sentinels monitor belongs in options.sentinel_name.'],
     [['sentinelUsername', 'sentinelPassword'], 'Use sentinel_credential.username and sentinel_credential.password.'],

@@ -131,7 +131,7 @@ export class ConnectionFactory {
             throw badOption('keyPrefix', `of the ioredis client ${UNPAIRED_SURROGATE}`);
         const key_prefix = this.#settings.key_prefix || clientPrefix;
         if (!key_prefix.startsWith(clientPrefix)) {
-            const text = `contradicts the keyPrefix "${clientPrefix}" of the ioredis client. Remove it, or begin it with that.`;
+            const text = `contradicts the keyPrefix "${clientPrefix}" of the ioredis client. Remove the option, or make it start with that prefix.`;
             throw badOption('options.key_prefix', text);
         }
         this.#settings = {

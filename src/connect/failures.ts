@@ -106,7 +106,7 @@ const HINTS: readonly (readonly [pattern: RegExp, hint: string])[] = [
     [BAD_CREDENTIALS, 'see credential.username and credential.password'],
     [
         /can't run this command/,
-        'scripts need TIME and the other commands of the ACL permissions in docs/configuration.md',
+        'scripts need TIME and the other commands listed under ACL permissions in docs/configuration.md',
     ],
     [MISSING_PERMISSION, 'see the ACL permissions in docs/configuration.md'],
     [WRONG_TOPOLOGY, 'see options.topology'],
@@ -117,10 +117,10 @@ const HINTS: readonly (readonly [pattern: RegExp, hint: string])[] = [
     [BAD_CERTIFICATE, 'see options.tls'],
     [/^no Sentinel reported a primary$|No such master/, 'see options.sentinel_name'],
     [/READONLY/, 'the address must lead to the primary'],
-    [/WRONGTYPE/, 'the key holds application data, so choose another one or set options.key_prefix'],
+    [/WRONGTYPE/, 'the key holds application data, so choose another key or set options.key_prefix'],
     [/\bOOM\b/, 'Redis has reached its maxmemory limit'],
     [/^MISCONF/, 'Redis cannot write to its disk'],
-    [/255\.255\.255\.255/, 'this stands for a Cluster node whose address the others have lost'],
+    [/255\.255\.255\.255/, 'this address is a placeholder for a Cluster node whose address the others have lost'],
     [/announces no address/, 'check the slot assignment and cluster-announce-ip'],
     [/ENOTFOUND|EAI_AGAIN/, 'see connection.host'],
     [/ETIMEDOUT/, 'see options.connect_timeout'],
@@ -202,7 +202,7 @@ export function classifyFailure(error: unknown, address: string, phase: Connecti
     const isRefusal = isReplyError(error) && !isOutage && !UNAVAILABLE.test(wording) && !BACKEND_LOST.test(wording);
 
     let hint = HINTS.find(([pattern]) => pattern.test(wording))?.[1];
-    if (isRerouting) hint = 'if this outlasts a failover, see options.topology';
+    if (isRerouting) hint = 'if this continues after a failover has finished, see options.topology';
     if (phase !== 'open' && POSSIBLE_TLS_MISMATCH.test(wording)) hint ??= TLS_HINT;
     // Hosted services word their restrictions in many ways, so an unknown refusal gets the general hint.
     if (phase === 'opening' && isRefusal && isTransient) hint ??= REQUIREMENTS_HINT;

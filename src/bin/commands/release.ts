@@ -10,7 +10,8 @@ import { formatHolders, formatUnreadableMembers, shortIdOf } from '../format';
 import { confirm, print, printMessage } from '../output';
 
 const STDIN = 0;
-const STILL_RUNNING_NOTE = 'The holder may still be running beside the next one. Stop its process if you can.';
+const STILL_RUNNING_NOTE =
+    'The holder may still be running while the next holder has the lock. Stop its process if you can.';
 
 export interface ReleaseOptions {
     /** A short id from `list`, a holder id or an owner. */
@@ -46,7 +47,7 @@ export async function release(store: LockStore, key: string, options: ReleaseOpt
     }
     if (isatty(STDIN)) {
         print(`Lock "${key}" is held by:\n\n${formatHolders(ownHolders)}\n`);
-        const question = 'A release does not stop the holder, so two may then run at once. Release it?';
+        const question = 'A release does not stop the holder, so two holders may then run at once. Release it?';
         if (!(await confirm(question))) return fail('Nothing was released.');
     }
     // Release only the holders that were found above. A new holder that took over during the question keeps its lock.

@@ -58,7 +58,7 @@ function checkClock({ locking }: Observations): Verdict[] {
     return [
         warning(
             `The server's clock is ${skew} ms ${locking.clockSkew > 0 ? 'ahead of' : 'behind'} this host's. ${UNSEEN_CLOCKS}`,
-            'Synchronize both with NTP. Fencing tokens can regress after a failover between unsynchronized servers.',
+            'Synchronize both clocks with NTP. Fencing tokens can go backwards after a failover between unsynchronized servers.',
         ),
     ];
 }

@@ -47,7 +47,7 @@ function judgeRedlock({ primaries, connections }: Observations): Verdict[] {
     if (replicated.length > 0) {
         return replicated.map(({ address }) =>
             warning(
-                `Redlock node ${address} has a replica, which could vote without its locks after a promotion.`,
+                `Redlock node ${address} has a replica, which could be promoted without the node's locks and grant them a second time.`,
                 'Run Redlock nodes without replicas.',
             ),
         );
@@ -85,14 +85,14 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     }
     if (connected === 0 && settings.topology === 'sentinel') {
         return warning(
-            `${state}, and a lock can have two holders if Sentinel promotes a disconnected one.`,
+            `${state}, and a lock can have two holders if Sentinel promotes a disconnected replica.`,
             'Restore the replicas, and set options.replicas to their number.',
         );
     }
     if (connected === 0) return ok(`${address} has no connected replicas, so it cannot fail over.`);
     if (gracePeriod === 0) {
         return warning(
-            `${state}, but without a grace period an empty restart of the primary also erases their locks.`,
+            `${state}, but there is no grace period. If the primary restarts without its data, the replicas lose their locks too.`,
             'Remove options.grace_period, so that it defaults to options.ttl.',
         );
     }
