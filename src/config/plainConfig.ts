@@ -113,7 +113,7 @@ function rejectBlankTlsSection(entries: readonly Entry[], setEntries: readonly E
     const decidesOnTls = ([name, value]: Entry): boolean =>
         isTlsOption(name) ||
         TLS_SWITCH_PATTERN.test(name) ||
-        /(^|\.)protocol$/.test(name) ||
+        (/(^|\.)protocol$/.test(name) && /^\s*(rediss|valkeys)\s*$/.test(String(value))) ||
         (/(^|\.)uri$/.test(name) && /^\s*(rediss|valkeys):|[?&](tls|ssl)=/i.test(String(value)));
     if (namesOf(entries).some(isTlsOption) && !setEntries.some(decidesOnTls)) {
         const text =
@@ -127,7 +127,9 @@ function isTlsOption(name: string): boolean {
 }
 
 function isBlank(value: unknown): boolean {
-    return value === undefined || value === null || (typeof value === 'string' && value.trim() === '');
+    // The contents of an empty file, such as a secret that was not mounted, are blank too.
+    const parameterValue = toParameterValue(value);
+    return parameterValue === null || (typeof parameterValue === 'string' && parameterValue.trim() === '');
 }
 
 function namesOf(entries: readonly Entry[]): string[] {

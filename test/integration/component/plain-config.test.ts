@@ -49,6 +49,8 @@ const MISTAKES: readonly [name: string, config: object, message: RegExp][] = [
     ['connection.uri', { connection: { uri: new URL(`redis://:${SECRET}@host`) } }, /href/],
     ['options.key_prefix', { connection, options: { key_prefix: false } }, /true or false/],
     ['options.tls', { connection, options: { tls: { ca: undefined } } }, /connection\.tls: true/],
+    ['options.tls', { connection, options: { tls: { ca: Buffer.from('\n') } } }, /has no values/],
+    ['options.tls', { connection: { ...connection, protocol: 'tcp' }, options: { tls: { ca: '' } } }, /has no values/],
     ['connections.0.tls', { connections: [{ ...connection, password: SECRET, tls: {} }] }, /connection\.tls: true/],
 ];
 
