@@ -14,9 +14,15 @@ export interface OverrideOptions {
 
 /** For each parameter, the other parameters of its section that take precedence over it. */
 const SHADOWED_BY = new Map([
-    ...['host', 'ip', 'port'].map((name): [string, string[]] => [name, ['uri', 'discovery_key']]),
     ['uri', ['discovery_key']],
-    ...['username', 'user', 'password', 'pass'].map((name): [string, string[]] => [name, ['store_key']]),
+    ['host', ['uri', 'discovery_key']],
+    ['port', ['uri', 'discovery_key']],
+    ['ip', ['host', 'uri', 'discovery_key']],
+    ['username', ['store_key']],
+    ['user', ['username', 'store_key']],
+    ['password', ['store_key']],
+    ['pass', ['password', 'store_key']],
+    ['timeout', ['connect_timeout']],
 ]);
 
 /**
@@ -52,17 +58,32 @@ export function hasAddress(overrides: ConfigParams): boolean {
  */
 export function applyOverrides(base: ConfigParams, overrides: ConfigParams): ConfigParams {
     const config = withConnectionSection(base);
-    for (const name of overrides.getKeys()) config.put(name, overrides.get(name));
-    for (const name of overrides.getKeys()) {
-        const section = name.slice(0, name.lastIndexOf('.') + 1);
-        const winner = SHADOWED_BY.get(name.slice(section.length))?.find((other) => readText(config, section + other));
+    const overriddenNames = overrides.getKeys();
+    for (const name of overriddenNames) {
+        if (name.endsWith('.uri') && readText(config, name) && !readText(overrides, name)) {
+            throw new UsageError(
+                `--set cannot unset ${name}, because a URI also selects TLS and the database. Pass another URI instead.`,
+            );
+        }
+        config.put(name, overrides.get(name));
+    }
+    for (const name of overriddenNames) {
+        const winner = parameterThatShadows(name, config);
         if (winner === undefined || readText(config, name) === undefined) continue;
         throw new UsageError(
-            `--set ${name} has no effect beside ${section}${winner}. ` +
-                `Pass the whole connection with --uri, or unset that parameter with --set ${section}${winner}=`,
+            `--set ${name} has no effect beside ${winner}. Override that parameter, or pass the whole connection with --uri.`,
         );
     }
     return config;
+}
+
+/** Returns the parameter that the lock reads in place of the named one, if the configuration has such a parameter. */
+function parameterThatShadows(name: string, config: ConfigParams): string | undefined {
+    const section = name.slice(0, name.lastIndexOf('.'));
+    // A list such as `credentials` takes precedence over the section `credential`.
+    const listEntry = config.getKeys().find((other) => other.startsWith(`${section}s.`));
+    const rivals = SHADOWED_BY.get(name.slice(section.length + 1)) ?? [];
+    return listEntry ?? rivals.map((rival) => `${section}.${rival}`).find((rival) => readText(config, rival));
 }
 
 function parseAssignment(assignment: string): [name: string, value: string] {

@@ -91,6 +91,19 @@ suite('redis-lock --config', () => {
         assertLists(await runCli(['list', '--config', file, '--key-prefix', 'app:or', ...settings]), 'der');
     });
 
+    for (const [section, setting, message] of [
+        ['connection: { uri: "rediss://127.0.0.1:1/3" }', 'connection.uri=', /cannot unset connection\.uri/],
+        ['connection: { host: 127.0.0.1, port: 1 }', 'connection.ip=127.0.0.2', /no effect beside connection\.host/],
+        ['credentials: [{ password: old }]', 'credential.password=new', /no effect beside credentials\.0\.password/],
+    ] as const) {
+        test(`refuses --set ${setting} if the file has ${section}`, async () => {
+            const file = writeConfig(lockComponent(section));
+            const { stderr, exitCode } = await runCli(['list', '--config', file, '--set', setting]);
+            assert.match(stderr, message);
+            assert.strictEqual(exitCode, 64);
+        });
+    }
+
     test('ignores REDIS_LOCK_KEY_PREFIX even if the file sets no prefix', async () => {
         const file = writeConfig(`- { descriptor: "a:lock:redis:b:1.0", connection: { uri: "${uriWithPassword}" } }`);
         assertLists(await runCli(['list', '--config', file], { env: { REDIS_LOCK_KEY_PREFIX: 'app:' } }), 'app:order');
