@@ -188,11 +188,16 @@ suite('Argument validation', () => {
         }
     });
 
+    test('releaseLock releases despite an extra argument, as when it is bound and passed to then', async () => {
+        await lock.acquireLock('caller', 'key', 60_000);
+        await Promise.resolve('result').then(lock.releaseLock.bind(lock, 'caller', 'key'));
+        assert.isTrue(await lock.tryAcquireLock('another caller', 'key', 60_000));
+    });
+
     suite('an argument that would be ignored is rejected', () => {
         for (const [method, args] of [
             ['tryAcquireLock', [null, 'key', 1000, 5000]],
             ['acquireLock', [null, 'key', 1000, 5000, { autoRenew: true }]],
-            ['releaseLock', [null, 'key', 'token']],
             ['acquire', [null, 'key', {}, unreachable]],
             ['tryAcquire', [null, 'key', undefined, 5000]],
             ['withLock', [null, 'key', {}, unreachable, { ttl: 5000 }]],
