@@ -41,6 +41,19 @@ suite("An outage at a client's first call", () => {
         await Promise.all([assertRejects(acquiring, 'LOCK_ABORTED'), cancelling]);
     });
 
+    test('does not let the call outlast a close that is followed at once by open', async () => {
+        const reopen = async (): Promise<void> => {
+            await lock.close(null);
+            await lock.open(null).catch(() => undefined);
+        };
+        // The warning is logged just before the call pauses between two attempts to open.
+        const reopening = new Promise<void>((resolve) =>
+            lock.addListener({ onEvent: (event) => event.type === 'log' && resolve(reopen()) }),
+        );
+        await assertRejects(lock.acquire(null, 'key', { timeout: Infinity }), 'CLOSED');
+        await reopening;
+    });
+
     test('does not keep close from ending the call', async () => {
         const acquiring = lock.acquire(null, 'key', { timeout: Infinity });
         await Promise.all([assertRejects(acquiring, 'CLOSED'), waitFor(isRetrying).then(() => lock.close(null))]);
