@@ -10,6 +10,13 @@ const INITIAL_PATIENCE_MS = 100;
  */
 const EXPIRIES_BEFORE_REORDERING = 2;
 
+/**
+ * The most to which the age of a call can raise its patience. A call can be old for other reasons than slow holders, such
+ * as an outage of ten minutes. Without a limit, it could then take part in a deadlock for nearly as long. Twice this
+ * value is still well below the default timeout of the other caller in that deadlock.
+ */
+const MAX_PATIENCE_JUMP_MS = 10_000;
+
 /** When a call stops waiting for one key, apart from its timeout. */
 export interface WaitLimits {
     /** The call polls a last time at this moment on the monotonic clock. A past moment allows a single request. */
@@ -35,7 +42,7 @@ export const NO_LIMITS: WaitLimits = { until: Infinity, waitsBehindOthers: true,
  * 3. If it does not get a further key, it yields: it releases all its keys, and starts over at step 1 with that key as
  *    its first. Yielding ends any deadlock.
  * 4. Each time the patience runs out, it grows: to nearly twice what it was, or to nearly the time that the call has
- *    waited so far, whichever is more.
+ *    waited so far, whichever is more. The time waited counts only up to 20 s.
  *
  * The call is served in the end, for two reasons. It keeps its ticket, so in time it is the first waiter for every key.
  * And its patience in time exceeds the longest hold of the other callers, unless their holds grow without bound.
@@ -93,7 +100,7 @@ export class MultiKeyPolicy {
             // Each new attempt costs up to one hold of the other callers. Beside holds of 8 s, doubling from 100 ms
             // would take seven attempts, which is longer than the default timeout. The time that the call has waited so
             // far shows how long those holds are.
-            this.#patience = Math.max(this.#patience, (now - this.#startedAt) / 2);
+            this.#patience = Math.max(this.#patience, Math.min((now - this.#startedAt) / 2, MAX_PATIENCE_JUMP_MS));
             // Two calls that yield to each other at the same moment swap their keys. The random factor keeps them from
             // doing so again and again.
             this.#patience *= 2 - Math.random() / 2;

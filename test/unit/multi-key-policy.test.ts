@@ -98,6 +98,13 @@ suite('MultiKeyPolicy', () => {
         assert.isAtMost(patienceFor('c'), 8000);
     });
 
+    test('does not grow more patient than 20 s by its age alone, but goes on growing from there', () => {
+        policy.onTimeLimit('b', 600_000);
+        assert.isAtMost(patienceFor('c'), 20_000);
+        policy.onTimeLimit('c', 700_000);
+        assert.isAbove(patienceFor('a'), 20_000);
+    });
+
     test('waits for a key out of the sorted order only after the patience has run out twice', () => {
         policy.onTimeLimit('b', 100);
         assert.isBelow(patienceFor('a'), 0);
