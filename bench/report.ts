@@ -36,10 +36,12 @@ minutes. The absolute figures depend on the machine, so run the benchmark on you
 
 ## How to read the tables
 
-A _caller_ is a loop that acquires a lock and releases it. A _grant_ is one successful acquisition.
+A _caller_ is a loop that acquires a lock and releases it. A _grant_ is one successful acquisition. A _wait_ is the \
+time from requesting a lock to getting it, and p50 and p99 are the median and the 99th percentile of the waits. \
+[Method](#method) defines the command and CPU columns, and the terms "loopback" and "simulated network".
 
-Each measurement runs for ${rounds} rounds. A cell shows the median round, followed in parentheses by the lowest and the \
-highest round.
+Each measurement runs for ${rounds} rounds. Each round gives one result. A cell shows the median of these results, \
+followed in parentheses by the lowest and the highest result.
 
 A row in bold divides one lock's figure by another's. "Best other lock" is chosen separately for each column, and the \
 cell names it. The parentheses show the lowest and the highest ratio that a single round had. If that range includes 1, \
@@ -61,8 +63,8 @@ These locks run on ioredis connections. A row marked **auto-pipelined** has the 
 once, but delays a single command. So the tables with a high rate of requests show each lock with and without the \
 option, and the ratios and the chart use the better figure.
 
-In the tables without such rows, the callers spend most of their time waiting for a holder or for the network. \
-[One contended key](#one-contended-key) shows how much the option changes in that situation.
+Some tables have no auto-pipelined rows, because their callers spend most of their time waiting for a holder or for \
+the network. [One contended key](#one-contended-key) shows how much the option changes in that situation.
 
 This lock runs with its default options, unless a row says otherwise. Every lock has a TTL of ${TTL_MS / 1000} s, and \
 waits for a busy key without a time limit.
@@ -78,8 +80,9 @@ compete for a key are spread over four clients, and each client has its own conn
 that delays the traffic in both directions.
 - After a warm-up, every round measures each row of a table in turn, and the next round reverses the order. A disturbance \
 on the machine therefore affects all rows alike.
-- If the rounds are independent, the true median lies between the lowest and the highest round with a confidence of \
-${confidencePercent}%. Another machine, or another run on a shared host, can differ by more.
+- The range in parentheses is also a confidence interval. If the rounds are independent, the median that a very long \
+run would find lies in that range with a confidence of ${confidencePercent}%. Another machine, or another run on a \
+shared host, can differ by more.
 - Under contention, a round begins once all callers are running. When it ends, the callers make no new requests, but \
 those that are still waiting are served, and their waits count. So a wait as long as the round means that a caller got \
 the lock only because the others had stopped. In a longer round, that caller would have waited longer.

@@ -62,7 +62,8 @@ and the first request that arrives after a release wins. Some of their callers t
 others wait for a long time.
 
 The row "PUBLISH limit" is not a distributed lock. It keeps its queue in local memory, and wakes the next waiter with \
-one \`PUBLISH\`. It shows how fast a lock could be that passes from one holder to the next through Redis.`,
+one \`PUBLISH\`. It shows the best speed that a lock could reach if every handover to the next holder goes through \
+Redis.`,
         legend: CONTENTION_LEGEND,
         deployment: 'network',
         adapters: [thisLock, ...withBothSettings(LIBRARIES), toolkitAlgorithm, publishLimit],
@@ -112,7 +113,9 @@ lock at least once in a round.`,
     overload: {
         title: 'Overload',
         description: `One key receives ${OVERLOAD.factor} times as many requests as it can serve. All rows use this lock, \
-and differ in the options that make a request give up.
+and differ in the options that make a request stop waiting. \`signal\` cancels the wait at the request's deadline. \
+\`timeout\` ends the wait after that many milliseconds. \`maxWaiters\` turns a request away at once if that many \
+others are already waiting.
 
 Each round first measures the capacity of the key, with ${OVERLOAD.capacityCallers} callers that never give up. Requests \
 then arrive at even intervals, whether or not the earlier ones have been served. Each request needs the lock for \
@@ -179,9 +182,10 @@ The acquisition and the release each need a round trip, so the ideal is 2.`,
         description: `One or 100 callers share one client on loopback. Each caller acquires a key that nobody else wants, \
 and releases it immediately.
 
-The toolkit algorithm then does the least that any Redis lock must do: one \`SET\`, and one short script to release. \
-This lock sends two requests as well, but both are scripts, which also check the wait queue and issue a fencing token. \
-When it has many requests to send, it combines them into fewer socket writes, much as auto-pipelining does.`,
+Without contention, the toolkit algorithm does the least that any Redis lock must do: one \`SET\`, and one short \
+script to release. This lock sends two requests as well, but both are scripts, which also check the wait queue and \
+issue a fencing token. When it has many requests to send, it combines them into fewer socket writes, much as \
+auto-pipelining does.`,
         legend: UNCONTENDED_LEGEND,
         deployment: 'loopback',
         adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
@@ -224,9 +228,11 @@ each acquisition takes longer by the round trip between your primary and its rep
         description: `The callers take uncontended locks on ${REDLOCK_NODES} independent servers, all on the same machine. \
 Every request goes to every server, and a majority must grant the lock.
 
-This lock does two things that redlock does not. It checks the uptime of each server, so that a server which has just \
-restarted cannot grant a lock twice. And it delays a release until the clocks of the granting servers have passed the \
-fencing token, so that the next holder gets a higher token.`,
+This lock runs with \`options.topology: redlock\`, and does two things that the \`redlock\` package does not. It \
+checks the uptime of each server, so that a server which has just restarted cannot grant a lock twice. It also makes \
+sure that the next holder gets a higher [fencing token](guarantees.md#fencing-tokens). A token is a timestamp from the \
+server whose clock is furthest ahead, so this lock delays a release until the clocks of all granting servers have \
+passed that timestamp.`,
         legend: UNCONTENDED_LEGEND,
         deployment: 'redlock',
         adapters: [thisLock, ...withBothSettings([redlock])],
