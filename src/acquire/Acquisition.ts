@@ -23,7 +23,10 @@ import { MultiKeyPolicy, NO_LIMITS } from './MultiKeyPolicy';
 import type { WaitLimits } from './MultiKeyPolicy';
 import { acceptsCall } from './reentrancy';
 
-/** For how long a call waits for its client's subscription. If that server is slow, the call polls without it. */
+/**
+ * Before a call joins a wait queue, its client subscribes to the notifications about released locks. The call waits at
+ * most this long for the subscription, and then polls without it.
+ */
 const MAX_SUBSCRIBE_WAIT_MS = 1000;
 
 /** How long after its timeout a call still waits for the reply to its last request. */
@@ -31,8 +34,11 @@ export const FINAL_REPLY_TIMEOUT_MS = 200;
 
 /**
  * For how long a call with a timeout of 0 repeats incomplete attempts (see {@link AttemptResult}), as a multiple of
- * `options.command_timeout`. A rival call keeps its keys, or its Redlock nodes, until it has all its replies. It waits
- * for a reply for up to 1.25 times that timeout, so this factor must be larger.
+ * `options.command_timeout`.
+ *
+ * The call must outlast a rival that has obtained only some of its keys, or some of the Redlock nodes, and is going to
+ * give them back. The rival keeps them until all its requests have been answered or have failed. That can take up to
+ * 1.25 times `options.command_timeout`, so this factor must be larger.
  */
 const REPEAT_TIMEOUT_FACTOR = 1.5;
 
@@ -62,8 +68,8 @@ type NoObstacle = { readonly status: 'granted' } | { readonly status: 'cancelled
 type Outcome = NoObstacle | Obstacle;
 
 /**
- * How the wait for one key has ended. It is `expired` if the key was still busy at the time that the limits of the wait
- * set, and `stopped` if the call has left the queue for any other reason.
+ * How the wait for one key has ended. It is `expired` if the key was still busy at {@link WaitLimits.until}, and
+ * `stopped` if the call has left the queue for any other reason.
  */
 type WaitResult = NoObstacle | { readonly status: 'expired' | 'stopped'; readonly obstacle: Obstacle };
 
@@ -116,7 +122,10 @@ export class Acquisition implements SessionMember {
     #stopObservingSignal: (() => void) | undefined;
     /** The latest obstacle, which becomes the result if the call gives up. */
     #obstacle: Obstacle | undefined;
-    /** The call's position in every wait queue that it joins, under any holder id. It dates from the first refusal. */
+    /**
+     * The ticket is a reading of the store's clock, and wait queues are sorted by it. The call gets its ticket with the
+     * first reply that a key is busy. It uses that ticket for all its keys and attempts, and so keeps its position.
+     */
     #ticket = NEW_TICKET;
     /** The keys whose wait queue the call has joined. `maxWaiters` no longer applies to them, even if it joins again. */
     #joinedQueues: Set<string> | undefined;
@@ -171,12 +180,14 @@ export class Acquisition implements SessionMember {
     }
 
     /**
-     * Whether to skip the first attempt, which is bound to fail if another call of this session is waiting for one of
-     * the keys. Skipping it does not overtake a call that is still in its first attempt. That call's ticket (its
-     * position in the queue) dates from the refusal of its earlier request.
+     * Whether to skip the first attempt and join the wait queue at once. The first attempt is bound to fail if another
+     * call of this session is already waiting for one of the keys.
+     *
+     * This call cannot thereby overtake an earlier call whose first attempt is still in flight. The earlier call's
+     * request was sent first, so its reply carries an earlier ticket, with which that call then joins the queue.
      */
     #queuesAtOnce(): boolean {
-        // In an outage, the first attempt shows a multi-key call which key to wait for.
+        // In an outage, a multi-key call needs its first attempt, to find out which key is on the failed server.
         if (this.#policy !== undefined && !this.#session.isConnected) return false;
         return this.#mayWait && this.#request.keys.some((key) => this.#session.waiters.has(key));
     }
@@ -255,7 +266,8 @@ export class Acquisition implements SessionMember {
             }),
         );
         const failed = outcomes.find(({ status }) => status === 'failed');
-        // The call waits for the end of an outage with the affected key, and leaves its other keys alone meanwhile.
+        // Make the key whose request has failed the first key of the next attempt. The call then holds none of its
+        // other keys while it waits for the end of the outage.
         if (failed !== undefined) policy.yieldTo(keys[outcomes.indexOf(failed)] ?? '');
         return failed ?? outcomes.find(saysTryAgain) ?? outcomes.find(({ status }) => status !== 'granted') ?? GRANTED;
     }
@@ -274,7 +286,8 @@ export class Acquisition implements SessionMember {
             // Until it is rolled back, the previous attempt can be in the way of a rival, or of the next attempt.
             const rollbackError = await previous.rollback;
             if (rollbackError !== undefined) throw rollbackError;
-            // Decided beforehand, so that an attempt during which the process was paused is followed by another.
+            // Read the clock before the attempt, not after it. If the process is paused past `until` during the
+            // attempt, the result is stale, and one more attempt must follow.
             const isLastAttempt = monotonicNow() >= until;
             if (this.#obstacle?.status === 'contended') this.#policy?.yieldTo(this.#obstacle.key);
             const result = await this.#attempt((grant) =>
@@ -354,9 +367,10 @@ export class Acquisition implements SessionMember {
         }
         if (obstacle.nextStep !== 'wait') return true;
         if (!limits.waitsBehindOthers && (obstacle.waitersAhead ?? 0) > 0) return true;
-        // A holder id can promise that its client is subscribed on the same server, so that Redis can tell when the
-        // client has died. If the subscription has since moved to another server, Redis would take this waiter for
-        // dead. The call must then start over with a new holder id.
+        // A holder id contains a flag that tells Redis to check the client's subscription, and to treat the client as
+        // dead if the subscription is missing. That works only if the client is subscribed on the server that has the
+        // key. If the subscription has since moved to another server, Redis would take this waiter for dead. The call
+        // must then start over with a new holder id, which does not have the flag.
         return !this.#session.store?.isLivenessDetectable && parseHolderId(holderId)?.isLivenessDetectable === true;
     }
 

@@ -1,19 +1,30 @@
-/** The patience with which a call begins. With 50 ms, contended two-key locks measured 17% slower. */
+/**
+ * The patience with which a call begins. The patience is how long a call waits for a key while it holds other keys (see
+ * {@link MultiKeyPolicy}). With 50 ms, contended two-key locks measured 17% slower.
+ */
 const INITIAL_PATIENCE_MS = 100;
 
 /**
- * How often the patience of a call must have run out before it waits for a key that sorts before one that it holds.
+ * How often the patience of a call must have run out before the call may wait out of order, for example for key `a`
+ * while it holds key `b`. Until then, it requests `a` once, and releases `b` if `a` is busy.
  *
- * A call has to do that in the end, or callers that nest the same keys in another order could starve it. But waiting
- * out of order also uses up the patience of a rival that keeps to the sorted order. If one expiry were enough, that
- * rival would then wait out of order too, and each call would stall the next without end.
+ * A call must be allowed to wait out of order in the end. Otherwise, callers that nest the same keys in another order
+ * could starve it.
+ *
+ * But while the call holds `b` and waits for `a`, a rival may hold `a` and wait for `b`, until the rival's patience
+ * runs out. If this number were 1, the rival would then wait out of order too, and each call would stall the next
+ * without end.
  */
 const EXPIRIES_BEFORE_REORDERING = 2;
 
 /**
- * The most to which the age of a call can raise its patience. A call can be old for other reasons than slow holders, such
- * as an outage of ten minutes. Without a limit, it could then take part in a deadlock for nearly as long. Twice this
- * value is still well below the default timeout of the other caller in that deadlock.
+ * When the patience of a call runs out, it is raised to half the time that the call has waited so far, but not beyond
+ * this limit. It is then multiplied by up to 2.
+ *
+ * The limit is needed because a long wait does not always mean slow holders. After an outage of ten minutes, for
+ * example, a call would have a patience of nearly ten minutes, and could stay in a deadlock for that long. With the
+ * limit, the outage raises the patience to 20 s at most, which is well below the default timeout of the other caller in
+ * that deadlock.
  */
 const MAX_PATIENCE_JUMP_MS = 10_000;
 
@@ -41,11 +52,12 @@ export const NO_LIMITS: WaitLimits = { until: Infinity, waitsBehindOthers: true,
  * 2. It requests the further keys in sorted order. It waits for each of them for a limited time, called its patience.
  * 3. If it does not get a further key, it yields: it releases all its keys, and starts over at step 1 with that key as
  *    its first. Yielding ends any deadlock.
- * 4. Each time the patience runs out, it grows: to nearly twice what it was, or to nearly the time that the call has
- *    waited so far, whichever is more. The time waited counts only up to 20 s.
+ * 4. Each time the patience runs out, it grows. It is first raised to at least half the time that the call has waited
+ *    so far, or to 10 s if that is less. It is then multiplied by a random factor between 1.5 and 2.
  *
- * The call is served in the end, for two reasons. It keeps its ticket, so in time it is the first waiter for every key.
- * And its patience in time exceeds the longest hold of the other callers, unless their holds grow without bound.
+ * The call is served in the end, for two reasons. First, it keeps its ticket, which is its position in every wait
+ * queue, so in time it is the first waiter for every key. Second, its patience grows until it is longer than any other
+ * caller holds a key, unless those hold times grow without bound.
  *
  * This class only decides. It has no store and reads no clock: all times are arguments, in monotonic milliseconds.
  */
@@ -77,8 +89,9 @@ export class MultiKeyPolicy {
         if (key === this.#firstKey) return NO_LIMITS;
         return {
             until: this.#mayWaitFor(key) ? now + this.#patience : -Infinity,
-            // Suppose that one key is stuck, and 50 calls want it together with another. If each of them spent its
-            // patience, they would block that other key for 5 s. So a first attempt waits only at the front of a queue.
+            // Suppose that key `b` is stuck, and 50 calls want both `a` and `b`. If each of them held `a` while it
+            // waited 100 ms for `b`, they would block `a` for 5 s. So until a call has yielded once, it waits for a
+            // further key only if it is at the front of that key's queue.
             waitsBehindOthers: this.#hasYielded,
             // In a Cluster, the other keys can be on servers that work, and an outage must not spread to them.
             waitsThroughFailures: false,
@@ -92,14 +105,17 @@ export class MultiKeyPolicy {
         this.#hasYielded = true;
     }
 
-    /** As {@link MultiKeyPolicy.yieldTo}, for a key that was still busy at the time that its limits set. */
+    /**
+     * As {@link MultiKeyPolicy.yieldTo}, for a key that was still busy at {@link WaitLimits.until}. If the call has
+     * waited for the key, its patience grows.
+     */
     onTimeLimit(key: string, now: number): void {
         // A single request for a key out of order has not used any patience.
         if (this.#mayWaitFor(key)) {
             this.#patienceExpiries += 1;
-            // Each new attempt costs up to one hold of the other callers. Beside holds of 8 s, doubling from 100 ms
-            // would take seven attempts, which is longer than the default timeout. The time that the call has waited so
-            // far shows how long those holds are.
+            // Doubling alone is too slow. Suppose that other callers hold the keys for 8 s at a time. Doubling from
+            // 100 ms to 8 s takes seven attempts, and each attempt can wait 8 s for its first key, which in total
+            // exceeds the default timeout. So use the time waited so far as an estimate of the hold times.
             this.#patience = Math.max(this.#patience, Math.min((now - this.#startedAt) / 2, MAX_PATIENCE_JUMP_MS));
             // Two calls that yield to each other at the same moment swap their keys. The random factor keeps them from
             // doing so again and again.

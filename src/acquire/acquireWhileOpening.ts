@@ -45,7 +45,8 @@ export async function acquireWhileOpening(
         }
         await sleep(REOPEN_DELAY_MS);
         if (request.signal?.aborted) throw abortedError(request.keys);
-        // A timeout of 0 would mean that the call has no deadline of its own.
+        // Never pass a timeout of 0. The `Acquisition` would start no timer, and could wait for the whole
+        // `options.connect_timeout` although the call's time is up.
         timeout = Math.max(1, timeUntil(deadline));
     }
 }

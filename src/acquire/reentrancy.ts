@@ -75,7 +75,8 @@ export async function reenter(grant: Grant, request: AcquireRequest): Promise<Le
     const requiredValidity = Math.max(isTtlMaintained ? 0 : acceptedTtl, request.minHoldTime);
     if (grant.untilExpiry() >= requiredValidity) return lease;
     try {
-        // A call with `minHoldTime` needs its own renewal, because a renewal in flight was sent without that time.
+        // A call with `minHoldTime` needs its own renewal. A renewal that is already in flight was sent before this
+        // call, so its TTL may not cover this call's `minHoldTime`.
         const canShare = grant.isMultiKey && request.minHoldTime === 0;
         if (await (canShare ? joinOrStartExtension(grant, ttl) : grant.renew(ttl))) return lease;
         throw grant.notHeldError();

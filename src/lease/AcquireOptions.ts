@@ -8,7 +8,8 @@ export interface AcquireOptions {
      * How long the lock lasts without renewal, and therefore how long a crashed holder blocks others. It must be an
      * integer of at least 100.
      *
-     * A reentrant call inside a multi-key lock may get 10% less than it asks for.
+     * If a call re-enters a lock that has several keys, the lock may last up to 10% less than that call's `ttl`. This
+     * saves renewing all the keys for each nested call.
      *
      * @defaultValue `options.ttl` (30000). A reentrant call defaults to the TTL of the enclosing lock.
      */
@@ -29,8 +30,9 @@ export interface AcquireOptions {
      * The limit applies when a call first joins the queue of a key. A call for several keys can therefore wait for one
      * key, and then give up because the queue of the next key is full.
      *
-     * To choose a value, divide the time that a caller can afford to wait by the typical hold time. For example, if
-     * callers can wait 2 s and each holds the lock for 100 ms, use 20.
+     * To choose a value, divide the time that a caller can afford to wait by the typical hold time. Halve the result,
+     * to allow for slow holders. For example, if callers can wait 2 s and each holds the lock for 100 ms, use 10. For a
+     * semaphore, multiply the result by the number of permits.
      *
      * @defaultValue `options.max_waiters` (no limit)
      */
@@ -54,8 +56,11 @@ export interface AcquireOptions {
      * last successful renewal. The work then has a margin of 10 s before another holder can start. In exchange, the
      * longest outage that the lease survives is 10 s shorter.
      *
-     * The margin stays the same if you renew with another TTL. Reentrant calls share the margin, and cannot widen it.
-     * There is no margin before the end of `maxHoldTime`.
+     * The margin is `ttl` minus `renewDeadline`, and is fixed when the lock is acquired. In the example, it is still
+     * 10 s after `lease.renew(25000)`. A reentrant call has the margin of the enclosing lock, and fails with
+     * `BAD_ARGUMENT` if it asks for a larger one.
+     *
+     * The margin does not apply to `maxHoldTime`. When that limit ends a lease, the work gets no time to stop.
      *
      * @defaultValue two thirds of `ttl` for `campaign`. Other leases last until just before their key expires.
      * @see https://pkg.go.dev/k8s.io/client-go/tools/leaderelection#LeaderElectionConfig

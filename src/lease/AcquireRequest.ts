@@ -62,7 +62,7 @@ export interface AcquireRequest {
     readonly hasExplicitMaxWaiters: boolean;
     readonly signal: AbortSignal | undefined;
     readonly autoRenew: boolean;
-    /** Infinity if there is none. It can exceed a `ttl` that `maxHoldTime` has capped. */
+    /** Infinity if there is none. It can exceed `ttl` if `maxHoldTime` has shortened `ttl`, and then has no effect. */
     readonly renewDeadline: number;
     readonly minHoldTime: number;
     /** Infinity if there is no limit. `ttl` does not exceed it. */

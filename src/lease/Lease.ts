@@ -88,7 +88,10 @@ export interface Lease extends IContext, AsyncDisposable {
 
     /**
      * Extends the lock so that it lasts `ttl` from now. A renewal never shortens a lease, and never extends it past
-     * `maxHoldTime`. If the lease has a `renewDeadline`, it ends earlier than the lock by the same margin as before.
+     * `maxHoldTime`.
+     *
+     * If you acquired the lock with `renewDeadline`, the lease still ends early by its original margin. For example,
+     * with a `ttl` of 30000 and a `renewDeadline` of 20000, the lease always ends 10 s before the key expires.
      *
      * You do not have to await the result. In `setInterval(lease.renew, 1000)`, for example, a lost lock or an outage
      * causes no unhandled rejection. Observe {@link Lease.signal} to learn of a loss in that case.
@@ -103,9 +106,9 @@ export interface Lease extends IContext, AsyncDisposable {
     /**
      * Releases the lease. This is idempotent and never frees a lock that another holder has acquired since.
      *
-     * If Redis is unavailable, the call still resolves: to true if the lease had not reached its deadline. The client
-     * then retries the release in the background until the component closes. If the server does not reply at all, the
-     * call takes about `options.command_timeout`.
+     * If Redis is unavailable, the call does not reject. It resolves to true if the lease had not reached its deadline,
+     * and to false otherwise. The client then retries the release in the background until the component closes. If the
+     * server does not reply at all, the call takes about `options.command_timeout`.
      *
      * The result does not have to be awaited. A failure is logged, and causes no unhandled rejection.
      *

@@ -5,8 +5,8 @@ import type { Instant } from './Deadline';
 /** Renewing three times per TTL leaves two thirds of it for retries. */
 export const RENEWALS_PER_TTL = 3;
 /**
- * A renewal begins no later than halfway to the renew deadline. With the default `renewDeadline` of `campaign`, that is
- * also after a third of the TTL.
+ * With `renewDeadline`, a renewal begins no later than halfway to that deadline, which leaves the other half for
+ * retries. The default deadline of `campaign` is two thirds of the TTL, so a leader renews at the usual interval.
  */
 const RENEWALS_PER_RENEW_DEADLINE = 2;
 const RETRIES_PER_TTL = 10;
@@ -35,10 +35,11 @@ interface RenewLimit {
  *
  * There are two deadlines, and the lease ends at the earlier one:
  *
- * - The expiry, which is the inherited {@link Deadline}. Until then, the store has the keys. `maxHoldTime` limits it by
- *   shortening the TTL of the last renewals.
- * - The renew deadline, if the call has set `renewDeadline`. It is computed from the TTL that a renewal asked for,
- *   before `maxHoldTime` shortened it. A holder whose renewals succeed therefore gets all of its `maxHoldTime`.
+ * - The expiry is the inherited {@link Deadline}. Until then, the store has the keys. As the end of `maxHoldTime`
+ *   approaches, renewals use a shorter TTL, so that the expiry never moves past that end.
+ * - The renew deadline exists if the call has set `renewDeadline`. It normally precedes the expiry by a fixed margin.
+ *   But it is computed from the TTL that a renewal asked for, even if `maxHoldTime` has shortened that TTL. Otherwise,
+ *   a holder whose renewals all succeed would lose its lease one margin before the end of `maxHoldTime`.
  *
  * The watchdog is a timer that fires when an automatic renewal is due, or when the lease ends.
  */
@@ -111,9 +112,10 @@ export class LeaseMonitor extends Deadline {
     }
 
     /**
-     * Applies `maxHoldTime`, which counts from the same moment as the current deadline.
+     * Applies `maxHoldTime`. Like the current deadline, it counts from when the request that set that deadline was
+     * sent.
      *
-     * @param ttl the TTL that has led to that deadline
+     * @param ttl the TTL of that request
      */
     limitHoldTime(maxHoldTime: number, ttl: number): void {
         if (maxHoldTime === Infinity) return;

@@ -21,9 +21,9 @@ export type Cleanup = () => unknown;
  * If the callback returns any other object during its term, such as a timer, the election ends with `BAD_ARGUMENT`. The
  * same happens if the callback or its cleanup returns an Observable or a generator, whose work would never start.
  *
- * After the term, the candidate waits for the callback and the cleanup, however long they take. If it still has the
- * lock, it keeps renewing it meanwhile. If they are still running one TTL after the term has ended, the candidate logs
- * an error, and {@link Election.isHealthy} becomes false.
+ * After the term, the candidate waits for the callback and the cleanup, however long they take. If the candidate still
+ * holds the lock, as after a resignation, it keeps renewing the lock meanwhile. If the callback or the cleanup is still
+ * running one TTL after the term has ended, the candidate logs an error, and {@link Election.isHealthy} becomes false.
  */
 export type ElectedCallback = (lease: Lease) => void | Cleanup | Promise<void | Cleanup | readonly unknown[]>;
 

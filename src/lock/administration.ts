@@ -25,7 +25,8 @@ export async function listLocks(store: LockStore, pattern: string): Promise<Lock
         const batch = keys.slice(start, start + INSPECT_BATCH_SIZE);
         for (const result of await Promise.allSettled(batch.map((key) => inspectLock(store, key)))) {
             if (result.status === 'fulfilled') locks.push(result.value);
-            // An ACL can allow reading a key, but not running a script on it.
+            // Skip a key that this client may not inspect. An ACL can allow reading a key, so that the scan finds it,
+            // but deny the script that inspects it.
             else if (!isKeyUnreadable(result.reason)) throw result.reason;
         }
     }

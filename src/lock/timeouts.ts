@@ -31,7 +31,8 @@ export function logTimeout(telemetry: Telemetry, request: AcquireRequest, conten
     let holderText = `${holder.host} (pid ${holder.pid})`;
     if (holder.traceId !== undefined) holderText += `, with trace id ${JSON.stringify(holder.traceId)}`;
     const age = Math.max(0, wallClockNow() - holder.requestedAt);
-    // On a key that changes hands, the age is mostly the holder's own wait, and would suggest a slow holder.
+    // The age counts from the holder's request, so it includes the holder's time in the queue. If the key has changed
+    // hands, the age is mostly that time, and would wrongly suggest a slow holder. It is then omitted.
     const whoHolds = contention.hasChangedHands
         ? `The latest holder is ${holderText}.`
         : `The holder is ${holderText}, and requested the lock ${age} ms ago.`;
@@ -61,7 +62,8 @@ function describeHolders({ holderId, hasChangedHands, waitersAhead }: Contention
 function mayBeNested({ context }: AcquireRequest, contention: Contention, clientIds: readonly string[]): boolean {
     const holder = parseHolderId(contention.holderId ?? '');
     if (holder === undefined || contention.hasChangedHands || !clientIds.includes(holder.clientId)) return false;
-    // Requests of one process contend routinely, so a different trace id rules out nesting.
+    // The holder is this client, but unrelated requests in one process often compete for a key. If the holder has a
+    // different trace id than this call, it is such a request, and the call is not nested in it.
     const traceId = traceIdOf(context);
     return traceId === undefined || holder.traceId === undefined || traceId === holder.traceId;
 }

@@ -11,7 +11,7 @@ import type { LockError } from '../errors';
  * Returns the `BAD_ARGUMENT` error for a result that is an Observable or a generator, and undefined for any other.
  *
  * @param argument the name of the callback, with which the message begins
- * @param predicate the words between that name and the kind of the result
+ * @param predicate the verb phrase of the message, such as `returned` in "callback returned an Observable"
  */
 export function unstartedWorkError(result: unknown, argument: string, predicate = 'returned'): LockError | undefined {
     if (typeof result !== 'object' || result === null) return undefined;
@@ -33,7 +33,8 @@ export function unstartedWorkError(result: unknown, argument: string, predicate 
  */
 function isObservable(value: object): boolean {
     if (!hasMethod(value, 'subscribe')) return false;
-    // RxJS uses the string unless another library has defined the symbol.
+    // Libraries mark an Observable with a method named `Symbol.observable`. If no library has defined that symbol, RxJS
+    // names the method '@@observable' instead.
     const { observable = '@@observable' } = Symbol as { observable?: PropertyKey };
     return [observable, '@@observable', 'pipe', 'lift'].some((name) => hasMethod(value, name));
 }
