@@ -110,14 +110,17 @@ suite('Cost at scale', () => {
             assert.strictEqual(roundTrips(), 1);
         });
 
-        test('1,000 keys take at most five scripts each if one of them is held', async () => {
+        test('1,000 keys take at most four scripts each if one of them is held', async () => {
+            // On a slow machine, the call would otherwise run out of patience, and renew its keys before it returns.
+            const [monotonic, wallClock] = [realTime.monotonicNow(), realTime.wallClockNow()];
+            stubTime({ monotonicNow: () => monotonic, wallClockNow: () => wallClock });
             const blocker = await lock.acquire(null, 'key:500');
             await resetCounts();
             const acquiring = lock.acquire(null, keys, WAIT_INDEFINITELY);
             await queued(1, 'key:500');
             await blocker.release();
             await acquiring;
-            assert.isAtMost(await redis.scriptCalls(), 5 * keys.length);
+            assert.isAtMost(await redis.scriptCalls(), 4 * keys.length);
         });
 
         suite('re-entered once per key', () => {
