@@ -24,7 +24,10 @@ export type { IoredisClient } from './ioredis/createDriver';
 
 const CLIENT_DESCRIPTOR = new Descriptor('*', 'client', 'ioredis', '*', '1.0');
 
-/** Configuration sections that must not be combined with an application's client, which has its own such settings. */
+/**
+ * The configuration sections for credentials and TLS. They are rejected if the application supplies an ioredis client,
+ * because the credentials and TLS settings are then copied from that client.
+ */
 const CLIENT_SECTIONS = ['credential', 'credentials', 'sentinel_credential', 'sentinel_credentials', 'options.tls'];
 
 /**
@@ -36,8 +39,10 @@ const CLIENT_SECTIONS = ['credential', 'credentials', 'sentinel_credential', 'se
 export class ConnectionFactory {
     readonly #client: IoredisClient | undefined;
     /**
-     * The deployments to which this component has connected before. The set outlives `close`, because a later release
-     * opens a new connection. That connection must not mistake a redirection during a failover for a wrong topology.
+     * The deployments to which this lock component has connected before. For such a deployment, the configured topology
+     * is known to be right, so a redirection is taken for a failover and not for a configuration error.
+     *
+     * The set outlives `close`, because a lock that is released after `close` opens a new connection.
      */
     #openedDeployments = new Set<string>();
     #config = new ConfigParams();

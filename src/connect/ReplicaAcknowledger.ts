@@ -26,8 +26,9 @@ interface WaitQueue {
     inFlight: Promise<unknown>;
     next: Promise<Acknowledgement | undefined> | undefined;
     /**
-     * How many replicas the last WAIT required. Once this reaches `options.replicas`, it cannot fall again on the same
-     * socket, so the server's statistics are no longer read.
+     * How many replicas the last WAIT required. After a failover, that can be fewer than `options.replicas` (see
+     * {@link requiredReplicas}), so `INFO stats` is read before each WAIT. Once the number reaches `options.replicas`,
+     * it cannot fall again on the same socket, and `INFO stats` is no longer read.
      */
     required: number | undefined;
 }

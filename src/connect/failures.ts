@@ -37,8 +37,9 @@ const NAMES: readonly (readonly [pattern: RegExp, replacement: string])[] = [
     [/\b(User|NOPERM) [^ ]+ has no /, '$1 has no '],
     // A key, a channel or a file in quotes. The name can itself contain quotes, so the match extends to the last quote.
     [/(?<!unknown command)[ =](['"`]).*\1(?!\w)/s, ''],
-    // The host or the socket path in an error of Node.js. The broadcast address is kept, because it is our own marker
-    // for a Cluster node without an address (UNKNOWN_NODE in createDriver.ts).
+    // The host or the socket path in an error of Node.js. The address 255.255.255.255 is kept, because HINTS must
+    // recognize it. This library uses it as a placeholder for a Cluster node whose address is unknown (UNKNOWN_NODE in
+    // createDriver.ts).
     [/\b((?:connect|getaddrinfo|query[A-Z]\w*) E[A-Z_]+) (?!255\.255\.255\.255:\d).*/s, '$1'],
     // The host that a certificate does not cover, and the list of hosts that the certificate covers.
     [/(certificate's altnames): .*/s, '$1'],

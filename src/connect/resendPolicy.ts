@@ -1,7 +1,10 @@
 /* Decides what happens after a script has failed. It does no I/O and reads no clock: `RedisConnection` does both. */
 import { failureKind } from './failures';
 
-/** Enough to replace a stale connection, and few enough to report a real outage within a fraction of a second. */
+/**
+ * How many times a call is resent after its connection has broken. Three resends are enough to get past a connection
+ * that had died unnoticed, and few enough to report a real outage within a fraction of a second.
+ */
 const MAX_RESENDS_AFTER_DISCONNECT = 3;
 
 /**

@@ -1,12 +1,15 @@
 import type { ConnectionListener } from '../connect/OutageTracker';
 
-/** The ticket with which a waiter joins the end of the wait queue. */
+/**
+ * A ticket is a number that orders a waiter in the wait queue. A caller that has no ticket yet passes this value, and
+ * joins the end of the queue.
+ */
 export const NEW_TICKET = 0;
 
 /** How long a released lock is reserved for the next waiter. */
 export const RESERVATION_TTL_MS = 1000;
 
-/** A wait queue expires at most this long after its last poll. */
+/** A wait queue expires at most this long after the last request from any of its waiters. */
 export const QUEUE_TTL_MS = 60_000;
 
 /** How often a waiter at the front of the queue polls, in case a notification was lost. */
@@ -37,7 +40,10 @@ export const MAX_LISTED_WAITERS = 10;
  * A lock that is released before its `minHoldTime` has passed is **retained**: its key stays locked until that time.
  *
  * Every operation is atomic on each server. Every operation is also safe to repeat, on one condition: once a caller has
- * released a holder id, it must not accept the lock under that id again. Durations are in milliseconds.
+ * released a holder id, it must not accept the lock under that id again. Otherwise a late repetition of the release
+ * could remove the new lock.
+ *
+ * Durations are in milliseconds.
  */
 export interface LockStore {
     /** Identifies the store in messages. Contains no credentials. */
@@ -47,7 +53,8 @@ export interface LockStore {
     readonly isLivenessDetectable: boolean;
 
     /**
-     * Whether the store has opened and currently knows of no outage. Only a store with a single connection reports it.
+     * Whether the store has opened and currently knows of no outage. Only `RedisStore` has this property. A Redlock
+     * reads it from the store of each node.
      */
     readonly isReachable?: boolean;
 
@@ -60,7 +67,10 @@ export interface LockStore {
     /** Connects. After a failure, the store keeps reconnecting until it is closed. */
     open(listener: StoreListener): Promise<void>;
 
-    /** @param listener the listener that was passed to `open`. Several sessions can share a memory store. */
+    /**
+     * @param listener the listener that was passed to `open`. Several lock components can share one memory store, and
+     * the listener tells the store which of them is closing.
+     */
     close(listener: StoreListener): void;
 
     /** Subscribes to the notifications for a client's waiters. Resolves after the first attempt, even if it failed. */
@@ -132,8 +142,8 @@ export interface Release {
     readonly key: string;
     readonly holderId: string;
     /**
-     * No request was made for this holder id before this time. If nothing has reached the server since, the release is
-     * skipped.
+     * A time no later than the first request for this holder id. If no request can have reached the server since that
+     * time, the server has nothing to release, and the store skips the release.
      */
     readonly requestedAt: number;
     /** The key stays locked until then (`minHoldTime`). */
@@ -143,7 +153,8 @@ export interface Release {
     /** Undoes a transfer: the lock returns to this holder id, with its expiry unchanged, instead of becoming free. */
     readonly returnTo?: string | undefined;
     /**
-     * Set if the lock belongs to another caller. With Redlock, such a release reports success if any node had the lock.
+     * Set if the lock belongs to another caller, as in `forceRelease`. With Redlock, a forced release reports success
+     * if any node had the lock, whereas an ordinary release reports failure if a majority did not have it.
      */
     readonly isForced?: true;
 }
@@ -176,10 +187,11 @@ export interface Granted {
  * What a caller should do after its request has been refused.
  *
  * - `wait`: other callers hold the lock, or are ahead in its queue. Poll again later, under the same holder id.
- * - `try-again`: the lock may be free in a moment, because the callers in the way may be giving up too. Even a caller
- *   that does not want to wait should make another attempt. Only a request without a ticket gets this reply.
- * - `start-over`: the store keeps something for this holder id that is in the way of another caller. Release that
- *   holder id, and go on waiting under a new one.
+ * - `try-again`: the lock may be free in a moment, so even a caller that does not want to wait should make another
+ *   attempt. For example, several callers are each granted the key by a minority of the Redlock nodes, and all of them
+ *   release it again. Only a request without a ticket gets this reply.
+ * - `start-over`: release this holder id, and go on waiting under a new one. For example, a minority of the Redlock
+ *   nodes has granted the key to this waiter, and another caller needs those nodes.
  * - `give-up`: the caller has not been queued, because it found `maxWaiters` waiters ahead of it.
  */
 export type NextStep = 'wait' | 'try-again' | 'start-over' | 'give-up';

@@ -6,12 +6,12 @@
  *
  *     web-1:42:9f86d081884c7d65   client id: host, pid and a random number per session
  *     17                          sequence number
- *     ~                           (optional) the client may be alive even if its channel has no subscriber
+ *     ~                           (optional) do not take the client for dead if a notification reaches no subscriber
  *     +3                          (optional) a semaphore with 3 permits; +0 is a shared lock
  *     at                          when the lock was requested, in ms since the epoch, by the client's clock
  *     resumed                     (optional) the lock was taken over with `resume`
  *     trace                       (optional) the trace id, truncated and percent-encoded
- *     owner                       (optional) the caller's token. It comes last, so it needs no escaping
+ *     owner                       (optional) the caller's `owner` option. It comes last, so it needs no escaping
  *
  * The Lua scripts read the client id and the flags `~` and `+` from the part before the first semicolon. That part
  * contains no text from the caller.

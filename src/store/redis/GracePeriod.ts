@@ -4,8 +4,9 @@ import { monotonicNow } from '../../util/time';
 import type { StorePolicy } from './StorePolicy';
 
 /**
- * The hold-off: the short grace period that applies if `options.grace_period` is not set. It is long enough for
- * auto-renewing holders to reconnect after a restart and learn that their locks are gone.
+ * The hold-off is how long a restarted server must have been up before this client takes a lock from it, if
+ * `options.grace_period` is not set. That is long enough for auto-renewing holders to reconnect after the restart and
+ * learn that their locks are gone.
  */
 const RESTART_HOLD_OFF_MS = 2000;
 

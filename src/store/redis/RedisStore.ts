@@ -34,7 +34,10 @@ import type { StorePolicy } from './StorePolicy';
 const POLL_DELAY_PER_POSITION_MS = 10;
 const MAX_POLL_INTERVAL_MS = 10_000;
 
-/** A transfer never shortens a lock, so this TTL leaves its expiry unchanged. */
+/**
+ * The TTL with which a transfer is undone. A transfer never shortens a lock, so this minimal TTL leaves the lock's
+ * expiry unchanged.
+ */
 const KEEP_EXPIRY_MS = 1;
 
 /** A handoff message is `<fencing token> <nonce> <holder id>`. An ordinary notification is only a holder id. */
@@ -46,8 +49,9 @@ const SCAN_BATCH_SIZE = 1000;
 const HEALTH_KEY = `${RESERVED_MARKER}:health`;
 
 /**
- * A negative reply, which may be due to a release that this client has not delivered yet. `holderId` is the holder that
- * was in the way. If it is unknown, any release of the key may be the cause.
+ * Describes a reply that may have been caused by a lock that this client has released, but whose release has not
+ * reached Redis yet. `holderId` is the holder that was in the way. If that holder is unknown, any undelivered release
+ * of the key may be the cause.
  */
 interface Refusal {
     readonly holderId?: string | undefined;
@@ -158,7 +162,8 @@ export class RedisStore implements LockStore {
     async renew(key: string, holderId: string, ttl: number, hasWaited = false): Promise<boolean> {
         const args = [holderId, ttl, ...this.#gracePeriod.reclaimArguments()];
         const allKeys = this.#keysFor(key);
-        // A script with a single key also works while its Cluster slot is being migrated.
+        // Pass only the lock key where that is enough. While a Cluster migrates a hash slot, it can reject a script
+        // with several keys, but still runs a script with a single key.
         const keys = permitsOf(holderId) === 1 && !this.#policy.mayRenewWhileQueued ? [allKeys[0]] : allKeys;
         const send = (): Promise<unknown> => this.#connection.runReplicated(RENEW, keys, args, isSuccess);
         const renewal = this.#sendAndReconcile(key, holderId, send, refusalIfZero);
@@ -199,7 +204,7 @@ export class RedisStore implements LockStore {
     async checkHealth(): Promise<void> {
         const prefix = this.#settings.key_prefix;
         const [healthKey] = this.#keysFor(`${HEALTH_KEY}:{0}`);
-        // A hash tag in the prefix confines all locks to one slot.
+        // If the prefix has a hash tag, all locks are in one hash slot, so only the primary of that slot needs a check.
         const keys = hasHashTag(prefix) ? [healthKey] : await this.#connection.keyPerPrimary(prefix + HEALTH_KEY);
         await Promise.all(keys.map((key) => this.#sendHealthCheck(key)));
     }

@@ -29,12 +29,14 @@ export interface PendingRequest {
      */
     readonly earlierReleases: readonly PendingRelease[];
     /**
-     * A `failed` request got no usable reply, so the server may have run it, even after a release that was sent later.
+     * `failed` means that the request got no usable reply. The server may still have run the request, possibly even
+     * after a release that the client sent later.
      */
     status: 'unsettled' | 'answered' | 'failed';
     node: ListNode<PendingRequest> | undefined;
     /**
-     * Callbacks to run when the request ends. Each belongs to a release that has overtaken it and must be sent again.
+     * Callbacks to run when this request ends. A release that may have overtaken this request adds a callback here, so
+     * that the release is sent again afterwards.
      */
     onEnd: (() => void)[] | undefined;
 }
@@ -55,8 +57,9 @@ interface DeliveredRelease {
 }
 
 /**
- * Delivers the releases of one connection, and retries them through an outage until their keys must have expired. That
- * includes the rollback of a failed acquisition and the undoing of a transfer. No other class retries a release.
+ * Delivers the releases of one connection. During an outage, it retries each release until the key must have expired
+ * anyway. The rollback of a failed acquisition and the undoing of a transfer are releases too. No other class retries a
+ * release.
  *
  * Releases and other requests are all sent at once, and normally take effect in the order in which they were sent. But
  * an operation that fails or is resent can be overtaken by a later one. That matters in two cases:
@@ -208,9 +211,12 @@ export class ReleaseQueue {
             else this.#finish(pending);
             throw error;
         }
-        // An earlier request of this holder that has not been answered may run after the release. In that case, the
-        // release is sent again. This check must run in the same tick as the reply to the release. It may include a
-        // request whose reply has only just arrived, which merely causes one unnecessary release.
+        // An earlier request of this holder that has not been answered may run after the release, and create the lock
+        // again. In that case, the release is sent again.
+        //
+        // This check must run in the same tick as the reply to the release. Otherwise a request that ran after the
+        // release could be answered in the meantime, and the check would miss it. The check may also catch a request
+        // whose reply has only just arrived, which merely causes one unnecessary release.
         const overtaken = earlierRequests.filter(({ status }) => status !== 'answered');
         if (overtaken.length > 0) {
             const ends = overtaken
@@ -219,8 +225,9 @@ export class ReleaseQueue {
             pending.sending = Promise.all(ends).then(() => this.#attempt(pending));
             pending.sending.catch(() => undefined);
         } else {
-            // Remember the release, in case a failover loses it. A repeated release is remembered again only if it
-            // found the lock, because only then was it a new write.
+            // Remember the release, in case a failover loses it. If this release was itself a repetition after an
+            // outage, remember it again only if it found the lock. Otherwise it removed no lock, so a failover has
+            // nothing to lose.
             if (wasHeld || !this.#repeating.has(release)) {
                 this.#recent[this.#deliveredCount++ % RECENT_RELEASE_COUNT] = { release, deliveredAt: monotonicNow() };
             }

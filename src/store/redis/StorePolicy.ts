@@ -4,7 +4,11 @@ export interface StorePolicy {
     readonly allowsHandoff: boolean;
     /** Whether a renewal during the grace period may recreate a lock that the server has lost. */
     readonly allowsReclaim: boolean;
-    /** Whether a holder that renews may so far have only a reservation, or a position in the wait queue. */
+    /**
+     * Whether a holder may still be in this server's wait queue when it renews. With Redlock, a caller holds the lock
+     * once a majority has granted it, while another node may still list the caller as a waiter or have a reservation
+     * for it.
+     */
     readonly mayRenewWhileQueued: boolean;
     /** The error code of a request during the grace period. */
     readonly graceErrorCode: 'CONNECTION_FAILED' | 'NO_QUORUM';

@@ -13,7 +13,10 @@ import { RELEASE, TRANSFER } from './scripts';
 const PROBE_KEYS = ['redis-lock:{wu}', 'redis-lock:{ru}'] as const;
 const PROBE_HOLDER = 'redis-lock-probe';
 
-/** Releases an unused lock. This changes nothing, but exposes a replica, a wrong topology and missing permissions. */
+/**
+ * Releases a lock that nobody holds, which changes nothing. The request fails if the server is a replica, if the
+ * configured topology is wrong, or if the user lacks a permission that the script needs.
+ */
 export async function probeScripts(connection: RedisConnection, { topology, key_prefix }: Settings): Promise<void> {
     const keys = topology === 'cluster' ? PROBE_KEYS.slice(0, 1) : PROBE_KEYS;
     try {
@@ -59,8 +62,11 @@ async function probeWait(connection: RedisConnection, settings: Settings, isLast
 }
 
 /**
- * Checks that the server allows INFO. The grace period calls INFO inside a script, and a proxy may allow that but
- * reject the plain command. So the plain command is used only if an ACL forbids the probe's key.
+ * Checks that the server allows INFO, from which the grace period reads the uptime.
+ *
+ * The grace period calls INFO inside a script. A proxy may allow that but reject INFO as a plain command, so this probe
+ * runs a script too. The script needs a key. Only if an ACL forbids that key does the probe send the plain command
+ * instead.
  */
 async function probeUptime(connection: RedisConnection, { key_prefix }: Settings): Promise<void> {
     try {

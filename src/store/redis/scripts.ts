@@ -1,6 +1,7 @@
 /*
  * The lock protocol as Lua scripts. Read the comment on LockStore first. It explains the protocol, and defines waiter,
  * ticket, poll, reservation, standby, handoff and retained lock. GracePeriod explains the grace period and reclaiming.
+ * A lease is one holder's right to the lock until its expiry time.
  *
  * KEYS
  *
@@ -9,17 +10,19 @@
  * 1. lockKey is a string with an expiry, as `SET NX PX` would write it. Its value is the holder id, or SHARED_VALUE for
  *    a shared lock or semaphore.
  * 2. queueKey is the wait queue, a sorted set of holder ids. A positive score is the ticket of a waiter, which is a
- *    server time in µs. A sweep (see ACQUIRE) adds SILENT_MARK to the ticket, and the waiter's next poll removes the
- *    mark. A negative score marks a reservation: -t means that the reservation expires at time t, in ms.
+ *    server time in µs. A negative score marks a reservation: -t means that the reservation expires at time t, in ms. A
+ *    periodic sweep (see ACQUIRE) adds the fraction SILENT_MARK to tickets, and a waiter's next poll removes that mark.
+ *    A ticket that keeps the mark shows that its waiter has stopped polling.
  * 3. holdersKey lists the holders of a shared lock or semaphore. It is a sorted set, scored by expiry time in ms. The
  *    set is valid only while the lock key has SHARED_VALUE. At any other time, it is left over from a lock key that was
- *    deleted. A later version may add members that are not holder ids, so every member must take up a permit.
+ *    deleted. A later version of this library may add members that are not holder ids. The scripts must count such a
+ *    member as using a permit, like any other member.
  * 4. standbyKey is the string `<nonce> <TTL> <holder id>`, which a release needs for a handoff to the first waiter. It
  *    exists for STANDBY_TTL_MS after that waiter's latest poll.
  * 5. acquiredKey records when each holder that had to wait was granted the lock. It is a sorted set, scored by that
- *    time in ms. A holder with an owner, whose lock is released but retained, has the score RETAINED_MARK instead. The
- *    set expires with the lock key. It serves only `inspect` and `resume`, so a stale entry cannot affect mutual
- *    exclusion.
+ *    time in ms. The set also marks a retained exclusive lock whose holder id has an `owner`: that holder id gets the
+ *    score RETAINED_MARK, so that `resume` does not take over a lock that has been released. The set expires with the
+ *    lock key. It serves only `inspect` and `resume`, so a stale entry cannot affect mutual exclusion.
  *
  * RULES FOR CHANGING THE SCRIPTS
  *
@@ -42,7 +45,7 @@
  *
  * About expiry:
  *
- * - Every holder that the request does not name keeps its expiry.
+ * - A script does not change the expiry of a holder unless that holder's id is among its arguments.
  * - The lock key expires together with its last holder.
  * - Every key has an expiry, and only queueKey and standbyKey outlast the lock key. There is one exception: if
  *   something else has deleted the lock key, the remaining keys may stay until they expire.
@@ -50,10 +53,10 @@
  *
  * About a new holder:
  *
- * - The new holder is either the caller of the script or a waiter. So no script revives the holders of a deleted lock
- *   key.
- * - Unless TRANSFER or RENEW created the holder, the lock has no more holders than the new holder's own limit allows,
- *   and the new holder has overtaken no waiter.
+ * - The new holder is either the caller of the script or a waiter. For example, if a shared lock key was deleted,
+ *   holdersKey may still list its former holders. Recreating the lock key does not make them holders again.
+ * - The lock has no more holders than the permits in the new holder's id allow, and the new holder has overtaken no
+ *   waiter. TRANSFER and RENEW are exempt from this statement, because they continue a lock that was granted earlier.
  * - During the grace period, only RENEW creates a holder.
  *
  * About waiters:
@@ -62,8 +65,9 @@
  * - A waiter that gets the lock is told so. It is either notified of its reservation, or sent a handoff. A handoff uses
  *   the nonce and the TTL that the waiter stored in standbyKey.
  * - A client that has let a reservation expire gets no further reservation until it polls again.
- * - A waiter that does not get the lock keeps its ticket. It loses its entry only if it is dead, if it is evicted and
- *   notified, or if a sweep removes it.
+ * - A waiter that does not get the lock keeps its ticket. It is removed from the queue only in three cases: its client
+ *   is dead, its client is unresponsive (see HELPERS), or a sweep finds that it has stopped polling. A waiter that is
+ *   evicted because its client is unresponsive is notified.
  */
 import { defineScript } from '../../connect/Script';
 import { RESERVED_MARKER } from '../../keys';
@@ -336,14 +340,15 @@ export type ContendedReply = [
  *
  * Postconditions if the caller is refused:
  *
- * - The reason is a holder, or a waiter that is ahead of the caller.
- * - `expiresIn` is no longer than the time until an expiry makes room for this caller.
+ * - Either another holder is in the way, or a waiter is ahead of the caller.
+ * - If the expiry of a lease will make room for this caller, `expiresIn` is at most the time until that expiry.
  * - The caller is queued under its ticket, unless it passed no ticket or would have joined behind too many waiters.
  *
  * Further postconditions if the refused caller passed a ticket:
  *
  * - The queue has been swept, if a sweep was due.
- * - The first waiter cannot have the lock yet.
+ * - The lock has no room for the waiter that is now first in the queue. If there was room for a waiter, the script has
+ *   reserved the lock for it.
  * - The caller is the standby, if it is the first waiter for an exclusive lock and has passed a nonce.
  */
 export const ACQUIRE = defineScript(`
@@ -507,8 +512,8 @@ return nowMicros
  *
  * - If the caller held the lock or could reclaim it, the caller now holds it for the TTL. If its lease had more time
  *   left, it keeps that time.
- * - If that caller has passed all keys, it is not in the queue.
- * - Any other caller has gained nothing.
+ * - If the renewal succeeded and the caller has passed all keys, the caller is not in the queue.
+ * - A caller that neither held the lock nor could reclaim it has gained nothing.
  */
 export const RENEW = defineScript(`
 -- Fast path: an exclusive lock.
@@ -557,7 +562,8 @@ return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), tonu
  * - ARGV[2]: (optional) how much longer the lock is retained for `minHoldTime`, in ms
  * - ARGV[3]: (optional) grace period in ms. During it, no waiter gets the lock.
  *
- * Reply: 1, or 0 if the holder did not hold the lock and could not have reclaimed it.
+ * Reply: 1 if the holder held the lock. The reply is also 1 during the grace period, if a restart has lost the lock and
+ * the holder could still have reclaimed it. Otherwise the reply is 0.
  *
  * Postconditions:
  *
