@@ -157,6 +157,8 @@ export interface Release {
      * if any node had the lock, whereas an ordinary release reports failure if a majority did not have it.
      */
     readonly isForced?: true;
+    /** Set if no caller has received the lock, so that nobody can have used its fencing token. */
+    readonly isRollback?: boolean;
 }
 
 /**

@@ -39,6 +39,18 @@ suite('RedlockStore, after a rollback during a request', () => {
         assert.isAtLeast(expiresAt, startedAt + QUEUE_TTL_MS);
     });
 
+    test('does not delay the rollback for a node whose clock is ahead, which would block the next attempt', async () => {
+        const [, node] = nodes as [MemoryStore, MemoryStore];
+        const acquire = node.acquire.bind(node);
+        node.acquire = async (...args) => {
+            const reply = await acquire(...args);
+            return reply.status === 'granted' ? { ...reply, fencingToken: reply.fencingToken + 10_000_000 } : reply;
+        };
+        await store.acquire('key', 'first attempt', TTL_MS);
+        void store.release({ ...releaseOf('first attempt'), isRollback: true });
+        assert.propertyVal(await store.acquire('key', 'second attempt', TTL_MS), 'status', 'granted');
+    });
+
     test('keeps no vote of a try that lacks a majority', async () => {
         for (const node of nodes.slice(1)) await node.acquire('key', 'rival', TTL_MS);
         const acquiring = store.acquire('key', 'caller', TTL_MS);
