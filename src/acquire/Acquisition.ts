@@ -367,10 +367,10 @@ export class Acquisition implements SessionMember {
         }
         if (obstacle.nextStep !== 'wait') return true;
         if (!limits.waitsBehindOthers && (obstacle.waitersAhead ?? 0) > 0) return true;
-        // A holder id contains a flag that tells Redis to check the client's subscription, and to treat the client as
-        // dead if the subscription is missing. That works only if the client is subscribed on the server that has the
+        // Unless a holder id has the flag `~`, Redis checks the client's subscription, and treats the client as dead
+        // if the subscription is missing. That works only if the client is subscribed on the server that has the
         // key. If the subscription has since moved to another server, Redis would take this waiter for dead. The call
-        // must then start over with a new holder id, which does not have the flag.
+        // must then start over with a new holder id, which has the flag.
         return !this.#session.store?.isLivenessDetectable && parseHolderId(holderId)?.isLivenessDetectable === true;
     }
 
