@@ -527,6 +527,8 @@ local function mayReclaim()
     return graceRemaining(ARGV[3]) > 0
 end
 if #KEYS == 1 then
+    -- At maxmemory, even a SET that would change nothing fails, and the holder would not learn of its loss.
+    if redis.call('exists', KEYS[1]) == 1 then return 0 end
     return mayReclaim() and redis.call('set', KEYS[1], ARGV[1], 'px', ARGV[2], 'nx') and 1 or 0
 end
 ${HELPERS}
