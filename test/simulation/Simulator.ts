@@ -225,7 +225,8 @@ export class Simulator {
         if (promoted === undefined) throw new Error(`${deposed.machine.name} has no replica`);
         promoted.redis.isReplica = false;
         this.servers = [promoted];
-        promoted.machine.disturb(this.time.now + demotionDelayMs);
+        // Clients can stay connected to the deposed primary, so a fault that is still in progress there affects them.
+        promoted.machine.disturb(Math.max(this.time.now + demotionDelayMs, deposed.machine.disturbedUntil));
         this.observer?.onFailover(deposed, promoted);
         if (kind === 'planned') return this.#attachReplica(promoted, deposed);
         if (kind === 'crash') this.restart(deposed, demotionDelayMs);
