@@ -67,7 +67,7 @@
  * - A client that has let a reservation expire gets no further reservation until it polls again.
  * - A waiter that does not get the lock keeps its ticket. It is removed from the queue only in three cases: its client
  *   is dead, its client is unresponsive (see HELPERS), or a sweep finds that it has stopped polling. A waiter that is
- *   evicted because its client is unresponsive is notified.
+ *   evicted because its client is unresponsive is notified, up to 1,000 waiters in one run.
  */
 import { defineScript } from '../../connect/Script';
 import { RESERVED_MARKER } from '../../keys';
