@@ -24,6 +24,7 @@ interface Wait {
 interface Hold extends Pick<Wait, 'machine' | 'limit' | 'endedAt'> {
     readonly key: string;
     readonly lease?: Lease;
+    readonly minHoldTime?: number;
 }
 
 /** What the checker reads, and the other checkers record. */
@@ -160,6 +161,7 @@ export class ProgressChecker {
                         Math.max(this.#machineOf(holderId)?.disturbedUntil ?? 0, server.machine.disturbedUntil) +
                         RELEASE_RECOVERY_MS;
                     if (time.now < recoveredAt || time.now < this.#neededUntil(holderId, key) + PROMPT_MS) continue;
+                    if (time.now < recoveredAt + this.#retentionRequestedBefore(holderId, recoveredAt)) continue;
                     if (this.#isUnreleasable(holderId, server)) continue;
                     const state = holders.includes(holderId) ? 'locked for' : 'awaited by';
                     this.#reportViolation(`lock ${key} is ${state} a call that has ended (${holderId})`);
@@ -274,6 +276,18 @@ export class ProgressChecker {
         const { holds } = this.#history;
         const claims = this.#claimsOf(holderId, key);
         return Math.max(0, ...[...claims, ...holds.filter(({ lease }) => lease?.holderId === holderId)].map(endOf));
+    }
+
+    /**
+     * The `minHoldTime` of a holder that may have sent its release before a given time, or 0. Redis counts the retention
+     * from when the release arrives, so a fault that delays the release prolongs the retention.
+     */
+    #retentionRequestedBefore(holderId: string, time: number): number {
+        const holds = this.#history.holds.filter(({ lease }) => lease?.holderId === holderId);
+        return Math.max(
+            0,
+            ...holds.map(({ endedAt, minHoldTime = 0 }) => (endedAt - minHoldTime < time ? minHoldTime : 0)),
+        );
     }
 
     /** Whether no running client can be expected to remove a holder id. These are the only exemptions. */
