@@ -1,5 +1,7 @@
+import { execFileSync } from 'node:child_process';
 import { connectionSettings } from './locks';
 import type { Settings } from './locks';
+import { redisBinary } from './redisBinary';
 import { RedisServer } from './RedisServer';
 import { waitFor } from './waitFor';
 
@@ -17,7 +19,10 @@ export class RedisCluster {
     private constructor(readonly servers: readonly RedisServer[]) {}
 
     static async startForSuite(): Promise<RedisCluster> {
-        const servers = await Promise.all([1, 2, 3, 4].map(() => RedisServer.startForSuite([], CONFIG)));
+        // Redis 6.2 always allows DEBUG, and does not know the option.
+        const isRedis6 = execFileSync(redisBinary(), ['--version'], { encoding: 'utf8' }).includes(' v=6.');
+        const config = isRedis6 ? CONFIG : `${CONFIG}\nenable-debug-command local`;
+        const servers = await Promise.all([1, 2, 3, 4].map(() => RedisServer.startForSuite([], config)));
         const slots = Array.from({ length: SLOTS }, (_, slot) => slot);
         for (const [index, { client }] of servers.slice(0, 3).entries()) {
             await client.cluster('SET-CONFIG-EPOCH', index + 1);

@@ -13,6 +13,7 @@ import { waitFor } from '../../support/waitFor';
 /** Longer than any test, so that no scheduled renewal or expiry can explain a result. */
 const LONG_TTL = { 'options.ttl': 3_600_000 };
 const KEY = '{key}';
+const PING_PACKET_TYPE = 0;
 
 async function callsOf(servers: readonly RedisServer[], command: string): Promise<number> {
     const stats = await Promise.all(servers.map(({ client }) => client.info('commandstats')));
@@ -20,11 +21,12 @@ async function callsOf(servers: readonly RedisServer[], command: string): Promis
     return calls.reduce((sum, [, count]) => sum + Number(count), 0);
 }
 
-async function forget(servers: readonly RedisServer[], forgotten: readonly RedisServer[]): Promise<void> {
-    for (const { client } of forgotten) {
-        const id = await client.cluster('MYID');
-        await Promise.all(servers.map((server) => server.client.cluster('FORGET', id)));
-    }
+/** Makes a node forget the others, without their learning of it. Valkey would tell them in its next ping or pong. */
+async function forgetSilently({ client }: RedisServer, others: readonly RedisServer[]): Promise<void> {
+    const ids = await Promise.all(others.map((other) => other.client.cluster('MYID')));
+    // Redis 6.2 lacks this command, and does not need it.
+    await client.call('DEBUG', 'DROP-CLUSTER-PACKET-FILTER', PING_PACKET_TYPE).catch(String);
+    await client.multi(ids.map((id) => ['cluster', 'FORGET', id])).exec();
 }
 
 suite('A Cluster node that stays reachable, but is cut off from the others', () => {
@@ -40,7 +42,7 @@ suite('A Cluster node that stays reachable, but is cut off from the others', () 
     /** The node then ignores the bus and answers CLUSTERDOWN. A client that reads its slot map finds no other node. */
     async function cutOff(node: RedisServer): Promise<void> {
         await node.client.config('SET', 'cluster-require-full-coverage', 'yes');
-        await forget([node], othersThan(node));
+        await forgetSilently(node, othersThan(node));
         await waitFor(async () => (await node.client.cluster('INFO')).includes('cluster_state:fail'));
     }
 
