@@ -165,6 +165,17 @@ export function validatedRequest(call: RawAcquireCall, keys: readonly string[], 
     };
 }
 
+/**
+ * Checks the arguments of `RedisLock.renew` that follow the key.
+ *
+ * @throws BadRequestException `BAD_ARGUMENT`, naming the argument
+ */
+export function validateRenewal(context: LockContext, owner: string, ttl: number, settings: Settings): void {
+    if (settings.topology === 'redlock') throw badArgument('renew', 'is not supported with the redlock topology.');
+    validateOwner(owner, omittedContextHint(context));
+    validateTtl(ttl, settings.grace_period);
+}
+
 /** @throws BadRequestException `BAD_ARGUMENT` */
 export function validateTtl(ttl: number, gracePeriod: number): void {
     if (!Number.isSafeInteger(ttl) || ttl < MIN_TTL_MS) {

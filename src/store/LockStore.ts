@@ -119,6 +119,13 @@ export interface LockStore {
     renew(key: string, holderId: string, ttl: number, hasWaited?: boolean): Promise<boolean>;
 
     /**
+     * Extends an exclusive lock to at least `ttl`, if its holder id has this owner. Never creates or shortens a lock.
+     *
+     * @returns false if the owner does not hold the lock. A reservation or a retained lock does not count as held.
+     */
+    renewByOwner(key: string, owner: string, ttl: number): Promise<boolean>;
+
+    /**
      * Releases a lock, a reservation or a position in the wait queue.
      *
      * After a transient error, the promise rejects, but the store keeps retrying the release in the background. If the

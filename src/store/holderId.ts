@@ -14,7 +14,7 @@
  *     owner                       (optional) the caller's `owner` option. It comes last, so it needs no escaping
  *
  * The Lua scripts read the client id and the flags `~` and `+` from the part before the first semicolon. That part
- * contains no text from the caller.
+ * contains no text from the caller. RENEW_BY_OWNER also reads the owner.
  *
  * A later version may add attributes of the form `;name` or `;name=value`, anywhere between that part and the owner. So
  * code that reads a holder id must skip the attributes that it does not know.

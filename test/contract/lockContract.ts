@@ -11,7 +11,7 @@ const SHARED = { mode: 'shared' } as const;
 const WAIT = { timeout: 20_000 } as const;
 
 interface Backend {
-    /** Redlock supports neither semaphores nor `resume`. */
+    /** Redlock supports neither semaphores, `resume` nor `renew`. */
     readonly isRedlock?: boolean;
     /** The longest TTL that the backend accepts, in milliseconds. */
     readonly maxTtl?: number;
@@ -377,6 +377,85 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
         const startedAt = performance.now();
         for (let round = 0; round < 8; round++) await rival.acquire(null, 'key', options);
         assert.isBelow(performance.now() - startedAt, 10_000, 'the periodic check alone would take 2 s per round');
+    });
+
+    suite('renew', () => {
+        const OWNER = 'session-1';
+        const LONGER_TTL = 100 * maxTtl;
+        let lease: Lease;
+
+        setup(async () => {
+            lease = await lock.acquire(null, 'key', { owner: OWNER, ttl: 10 * maxTtl, autoRenew: false });
+        });
+
+        async function wasExtended(key: string): Promise<boolean> {
+            return (await lock.inspect(null, key)).expiresIn > LONGER_TTL / 2;
+        }
+
+        test('extends the lock for concurrent calls of any client, and leaves the lease valid', async () => {
+            const calls = [lock, rival, lock, rival].map((client) => client.renew(null, 'key', OWNER, LONGER_TTL));
+            assert.deepEqual(await Promise.all(calls), [true, true, true, true]);
+            assert.isTrue(await wasExtended('key'));
+            assert.isAtMost(lease.remaining(), lease.ttl);
+            assert.isTrue(await lease.release());
+        });
+
+        test('never shortens the lock', async () => {
+            assert.isTrue(await rival.renew(null, 'key', OWNER, 100));
+            assert.isAbove((await lock.inspect(null, 'key')).expiresIn, maxTtl);
+        });
+
+        test('returns false for a free key, and does not lock it', async () => {
+            await lease.release();
+            assert.isFalse(await rival.renew(null, 'key', OWNER, LONGER_TTL));
+            assert.isFalse(await isLocked(lock, 'key'));
+        });
+
+        test('returns false for another owner, and for a lock without an owner', async () => {
+            for (const owner of ['session-2', 'session', 'session-11', '1', '.*']) {
+                assert.isFalse(await rival.renew(null, 'key', owner, LONGER_TTL));
+            }
+            await lock.acquire(`trace;owner=${OWNER}`, 'no owner');
+            assert.isFalse(await rival.renew(null, 'no owner', OWNER, LONGER_TTL));
+            assert.deepEqual([await wasExtended('key'), await wasExtended('no owner')], [false, false]);
+        });
+
+        test('compares the whole owner, whatever characters it has', async () => {
+            const owner = 'ü+3 %d;owner=inner';
+            await lock.acquire('trace', 'other', { owner });
+            assert.isFalse(await rival.renew(null, 'other', 'inner', LONGER_TTL));
+            assert.isTrue(await rival.renew(null, 'other', owner, LONGER_TTL));
+        });
+
+        for (const options of [SHARED, { permits: 2 }]) {
+            test(`returns false for a lock with ${JSON.stringify(options)}`, async () => {
+                await lock.acquire(null, 'shared', { ...options, owner: OWNER });
+                assert.isFalse(await rival.renew(null, 'shared', OWNER, LONGER_TTL));
+                assert.isFalse(await wasExtended('shared'));
+            });
+        }
+
+        test('returns false for a released lock that minHoldTime retains', async () => {
+            await lock.withLock(null, 'retained', { owner: OWNER, minHoldTime: 10 * maxTtl }, () => undefined);
+            assert.isFalse(await rival.renew(null, 'retained', OWNER, LONGER_TTL));
+            assert.isFalse(await wasExtended('retained'));
+        });
+
+        test('works before, during and after a resume', async () => {
+            const renew = (): Promise<boolean> => lock.renew(null, 'key', OWNER, LONGER_TTL);
+            assert.isTrue(await renew());
+            const [resumed, wasRenewed] = await Promise.all([rival.resume(null, 'key', OWNER), renew()]);
+            assert.deepEqual([wasRenewed, await renew(), await resumed?.release()], [true, true, true]);
+        });
+
+        test('keeps the time at which a waiter got the lock', async () => {
+            const waiter = rival.acquire(null, 'key', { ...WAIT, owner: 'waiter' });
+            await queued('key', 1);
+            await Promise.all([lease.release(), waiter]);
+            const { holders } = await lock.inspect(null, 'key');
+            assert.isTrue(await lock.renew(null, 'key', 'waiter', LONGER_TTL));
+            assert.deepEqual((await lock.inspect(null, 'key')).holders, holders);
+        });
     });
 
     suite('resume', () => {

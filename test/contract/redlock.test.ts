@@ -67,6 +67,15 @@ suite('Redlock', () => {
         await assertRejects((await open()).resume(null, 'key', 'job'), 'BAD_ARGUMENT');
     });
 
+    test('renew is rejected by name, whether or not the key is held', async () => {
+        const lock = await open();
+        await lock.acquire(null, 'held', { owner: 'job' });
+        for (const key of ['held', 'free']) {
+            const { message } = await assertRejects(lock.renew(null, key, 'job', 1000), 'BAD_ARGUMENT');
+            assert.match(message, /^renew is not supported with the redlock topology/);
+        }
+    });
+
     suite('with a slow third node', () => {
         let proxy: TcpProxy;
         let lock: RedisLock;

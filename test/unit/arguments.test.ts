@@ -72,6 +72,7 @@ suite('Argument validation', () => {
         withLock: (context, key) => lock.withLock(context, key, unreachable),
         tryWithLock: (context, key) => lock.tryWithLock(context, key, unreachable),
         resume: (context, key) => lock.resume(context, key, 'job-1'),
+        renew: (context, key) => lock.renew(context, key, 'job-1', 1000),
         forceRelease: (context, key) => lock.forceRelease(context, key, { owner: 'job-1' }),
         inspect: (context, key) => lock.inspect(context, key),
     };
@@ -146,6 +147,9 @@ suite('Argument validation', () => {
             () => lock.forceRelease(null, 'held', { owner: '\ud83d' }),
             /^owner .*surrogate/,
         ],
+        ['renew without an owner', () => lock.renew(null, 'held', '', 1000), /^owner must/],
+        ['renew without a ttl', () => lock.renew(null, 'held', 'job-1', undefined as never), /^ttl must/],
+        ['a timestamp as the ttl of renew', () => lock.renew(null, 'held', 'job-1', Date.now()), /^ttl .*point in/],
         ['resume without an owner', () => lock.resume(null, 'held', ''), /owner/],
         ['resume in shared mode', () => lock.resume(null, 'held', 'job-1', { mode: 'shared' } as object), /mode/],
         ['resume with permits', () => lock.resume(null, 'held', 'job-1', { permits: 2 } as object), /permits/],
@@ -176,6 +180,7 @@ suite('Argument validation', () => {
             ['campaign', ['key', unreachable], /^key .* but is \[Function/],
             ['acquireLock', ['key', 1000, 500], /^key .* but is 1000/],
             ['resume', ['held', 'job-1'], /^owner /],
+            ['renew', ['held', 'job-1', 1000], /^owner /],
             ['list', ['order:*'], /^pattern .* but is undefined/],
             ['inspect', ['key'], /^key .* but is undefined/],
         ] as const) {
@@ -204,6 +209,7 @@ suite('Argument validation', () => {
             ['tryWithLock', [null, 'key', {}, unreachable, unreachable]],
             ['campaign', [null, 'key', {}, unreachable, unreachable]],
             ['resume', [null, 'held', 'job-1', {}, unreachable]],
+            ['renew', [null, 'held', 'job-1', 1000, {}]],
             ['forceRelease', [null, 'held', { owner: 'job-1' }, true]],
             ['inspect', [null, 'key', unreachable]],
             ['list', [null, '*', { limit: 10 }]],

@@ -66,6 +66,10 @@ export class MemoryConnection implements LockStore {
         return this.#failure() ?? this.#store.renew(this.#prefix + key, holderId, ttl);
     }
 
+    renewByOwner(key: string, owner: string, ttl: number): Promise<boolean> {
+        return this.#failure() ?? this.#store.renewByOwner(this.#prefix + key, owner, ttl);
+    }
+
     release(release: Release): Promise<boolean> {
         const { outage } = this.#store;
         if (outage === undefined) return this.#store.release({ ...release, key: this.#prefix + release.key });

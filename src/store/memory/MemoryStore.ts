@@ -2,7 +2,7 @@ import { serverError } from '../../errors';
 import { validateKey } from '../../keys';
 import { monotonicNow, timeUntil, wallClockNow, yieldToEventLoop } from '../../util/time';
 import { globToRegExp } from '../glob';
-import { permitsOf } from '../holderId';
+import { parseHolderId, permitsOf } from '../holderId';
 import { MAX_LISTED_WAITERS, NEW_TICKET, RESERVATION_TTL_MS } from '../LockStore';
 import type { AcquireReply, Release, StoredLock, StoreListener } from '../LockStore';
 
@@ -195,6 +195,17 @@ export class MemoryStore {
         const isHeld = lock.expiries.has(holderId);
         if (isHeld) extend(lock, holderId, ttl);
         return isHeld;
+    }
+
+    /** @internal */
+    async renewByOwner(key: string, owner: string, ttl: number): Promise<boolean> {
+        const lock = this.#lockFor(key);
+        const [holderId = ''] = lock.expiries.keys();
+        const holder = parseHolderId(holderId);
+        if (holder?.owner !== owner || holder.permits !== 1) return false;
+        if (lock.reserved.has(holderId) || lock.retained.has(holderId)) return false;
+        extend(lock, holderId, ttl);
+        return true;
     }
 
     /** @internal */

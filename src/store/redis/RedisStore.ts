@@ -22,6 +22,7 @@ import {
     RELEASE,
     RENEW,
     RENEW_ACQUIRED,
+    RENEW_BY_OWNER,
     RETAINED_MARK,
     SHARED_VALUE,
     TRANSFER,
@@ -172,6 +173,17 @@ export class RedisStore implements LockStore {
             this.#connection.run(RENEW_ACQUIRED, allKeys.slice(-1), [holderId, ttl]).catch(() => undefined);
         }
         return (await renewal) === 1;
+    }
+
+    async renewByOwner(key: string, owner: string, ttl: number): Promise<boolean> {
+        const send = (): Promise<unknown> => {
+            const args = [owner, ttl, ...this.#gracePeriod.grantArguments()];
+            return this.#connection.runReplicated(RENEW_BY_OWNER, this.#keysFor(key), args, isSuccess);
+        };
+        // Even a success can be stale, if this client has released the lock and the release has not reached Redis yet.
+        const reply = (await this.#sendAndReconcile(key, undefined, send, () => ({}))) as number | GraceReply;
+        if (typeof reply === 'number') return reply === 1;
+        throw this.#gracePeriodError(key, reply);
     }
 
     release(release: Release): Promise<boolean> {
@@ -392,7 +404,7 @@ export class RedisStore implements LockStore {
     }
 }
 
-/** Whether ACQUIRE, TRANSFER, RENEW or CHECK_HEALTH succeeded, and therefore wrote. */
+/** Whether ACQUIRE, TRANSFER, RENEW, RENEW_BY_OWNER or CHECK_HEALTH succeeded, and therefore wrote. */
 function isSuccess(reply: unknown): boolean {
     return typeof reply === 'number' && reply > 0;
 }

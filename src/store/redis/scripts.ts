@@ -21,8 +21,8 @@
  *    exists for STANDBY_TTL_MS after that waiter's latest poll.
  * 5. acquiredKey records when each holder that had to wait was granted the lock. It is a sorted set, scored by that
  *    time in ms. The set also marks a retained exclusive lock whose holder id has an `owner`: that holder id gets the
- *    score RETAINED_MARK, so that `resume` does not take over a lock that has been released. The set expires with the
- *    lock key. It serves only `inspect` and `resume`, so a stale entry cannot affect mutual exclusion.
+ *    score RETAINED_MARK, so that `resume` and RENEW_BY_OWNER can tell that the lock has been released. The set expires
+ *    with the lock key. It serves only these two and `inspect`, so a stale entry cannot affect mutual exclusion.
  *
  * RULES FOR CHANGING THE SCRIPTS
  *
@@ -45,7 +45,7 @@
  *
  * About expiry:
  *
- * - A script does not change the expiry of a holder unless that holder's id is among its arguments.
+ * - A script does not change the expiry of a holder unless that holder's id or owner is among its arguments.
  * - The lock key expires together with its last holder.
  * - Every key has an expiry, and only queueKey and standbyKey outlast the lock key. There is one exception: if
  *   something else has deleted the lock key, the remaining keys may stay until they expire.
@@ -540,6 +540,42 @@ if remaining <= 0 and not (mayReclaim() and canGrant(holderId)) then return 0 en
 -- This also removes the holder from the queue, where an old snapshot or a Redlock node may still list it. Otherwise the
 -- holder could later get a reservation, and claiming that reservation would shorten its lease.
 grant(holderId, math.max(ttl, remaining))
+return 1
+`);
+
+/**
+ * Extends the exclusive lock of whichever holder id has the given owner. This implements `RedisLock.renew`.
+ *
+ * The script compares the owner itself, because `resume` can change the holder id at any moment. A client that first
+ * looked the holder id up could be refused although the owner has held the lock throughout.
+ *
+ * - ARGV[1]: owner
+ * - ARGV[2]: minimum TTL in ms
+ * - ARGV[3], ARGV[4]: (optional) grace period, as ARGV[6] and ARGV[7] of {@link ACQUIRE}
+ *
+ * Reply: 1, or 0 if the owner does not hold the lock, or a {@link GraceReply}.
+ *
+ * Postconditions:
+ *
+ * - If a holder id with this owner had an exclusive lease, it now holds the lock for the TTL. If its lease had more time
+ *   left, it keeps that time.
+ * - Otherwise nothing has changed. A reservation or a retained lock does not count as a lease.
+ * - During the grace period, nothing has changed.
+ */
+export const RENEW_BY_OWNER = defineScript(`
+${GRACE_PERIOD_HELPER}
+local grace = graceRemaining(ARGV[3], ARGV[4])
+if grace > 0 then return { 'grace', grace } end
+${HELPERS}
+local holderId, owner, ttl = truncatedLockValue(), ARGV[1], tonumber(ARGV[2])
+
+-- This write changes nothing, but it is allowed at maxmemory. A demoted primary, whose data may be stale, rejects it.
+redis.call('zrem', queueKey, '')
+-- The pattern matches only an exclusive holder id, and so leaves application data alone.
+if string.match(holderId, '^[%w_.%-]*:%d+:%x+:%d+~?;.-;owner=(.*)$') ~= owner then return 0 end
+if hasReservation(holderId) then return 0 end
+if tonumber(redis.call('zscore', acquiredKey, holderId) or '') == ${RETAINED_MARK} then return 0 end
+setLock(lockValue, math.max(ttl, remainingTtl(lockValue)))
 return 1
 `);
 
