@@ -1,5 +1,5 @@
 # Prometheus alerting rules for the lock. List this file under `rule_files`, and adjust the thresholds to the normal
-# load of your service. docs/operations.md#alerts lists the alerts, and docs/runbook.md says what to do about them.
+# load of your service. docs/monitoring.md#alerts lists the alerts, and docs/runbook.md says what to do about them.
 #
 # The rules assume that Prometheus scrapes at least every 30 s, and that all instances of one service have the same
 # `job` and `source` labels.

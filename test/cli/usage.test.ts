@@ -21,8 +21,8 @@ suite('redis-lock usage', () => {
         assert.strictEqual(exitCode, 0);
     });
 
-    test('docs/operations.md mentions every command and option', () => {
-        const guide = read('docs/operations.md');
+    test('docs/cli.md mentions every command and option', () => {
+        const guide = read('docs/cli.md');
         for (const command of createProgram().commands) {
             assert.include(guide, `\`redis-lock ${command.name()}`);
             for (const { long } of command.options) assert.include(guide, `\`${long}`);

@@ -5,7 +5,7 @@ import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { openObservedLock, TelemetryRecorder } from '../support/telemetry';
 import { read, ROOT, rowsOf } from './pages';
 
-const OPERATIONS = 'docs/operations.md';
+const MONITORING = 'docs/monitoring.md';
 const RUNBOOK = 'docs/runbook.md';
 
 function tableOf(page: string, header: string): string[][] {
@@ -26,19 +26,19 @@ function definedAlerts(): string[] {
     return read('config/alerts.yml').match(/(?<=alert: )\w+/g) ?? [];
 }
 
-suite('The operations page', () => {
+suite('The monitoring page', () => {
     test('lists exactly the metrics that the lock emits, with their types and Prometheus series', async () => {
         const recorder = new TelemetryRecorder();
         const lock = await openObservedLock(recorder, {}, new MemoryStore());
         await lock.withLock(null, 'key', () => undefined);
         assert.sameDeepMembers(
-            tableOf(OPERATIONS, 'Metric').map((cells) => cells.slice(0, 3)),
+            tableOf(MONITORING, 'Metric').map((cells) => cells.slice(0, 3)),
             [...recorder.metricTypes].map(([name, type]) => [name, type, exportedSeries(name, type)]),
         );
     });
 
     test('alerts only on series from its metrics tables', () => {
-        const documented = tableOf(OPERATIONS, 'Metric').flatMap(([, , series = '']) =>
+        const documented = tableOf(MONITORING, 'Metric').flatMap(([, , series = '']) =>
             ['count', 'min', 'max', 'average'].map((suffix) => series.replace(/\{.*/, '').replace('*', suffix)),
         );
         // open-telemetry.test.ts checks the names that only OpenTelemetry exports.
@@ -48,7 +48,7 @@ suite('The operations page', () => {
     });
 
     test('lists exactly the alerts that exist', () => {
-        const listed = tableOf(OPERATIONS, 'Alert').map(([name]) => name);
+        const listed = tableOf(MONITORING, 'Alert').map(([name]) => name);
         assert.sameMembers(listed, definedAlerts());
     });
 });
