@@ -99,7 +99,7 @@ const PERMANENT = [
 ];
 
 const REQUIREMENTS_HINT =
-    'the server must allow TIME in scripts, and meet the other server requirements in docs/configuration.md';
+    'the server must allow TIME in scripts, and meet the other server requirements in docs/topologies.md';
 
 /** The remedy for each cause. The first match applies. */
 const HINTS: readonly (readonly [pattern: RegExp, hint: string])[] = [
