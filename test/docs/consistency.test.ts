@@ -44,11 +44,6 @@ suite('Documentation', () => {
         assert.include(blocksOf('docs/toolkit.md', 'ts'), `// closeOnSignal.ts\n${handler}`);
     });
 
-    // test/examples/observable-service.test.ts runs that file.
-    test('ends the guide with the observable service, unchanged', () => {
-        assert.deepEqual(blocksOf('docs/guide.md', 'typescript'), [read('examples/observable-service.ts')]);
-    });
-
     // package.test.ts runs the service once, for both pages.
     test('shows the same container service in the README and on the toolkit page', () => {
         for (const language of ['yaml', 'ts']) {

@@ -11,6 +11,7 @@ export const PAGES: readonly string[] = [
     'CONTRIBUTING.md',
     'CHANGELOG.md',
     'SECURITY.md',
+    'examples/README.md',
     ...GUIDES.map((name) => `docs/${name}`),
 ];
 
