@@ -39,7 +39,7 @@ type TlsSection = Section<{
  * The documentation of `RedisLock` lists the parameters and their defaults.
  *
  * Durations are in milliseconds. A value that is `undefined` or blank counts as unset. An unknown or misplaced name is
- * rejected with `BAD_OPTION`.
+ * rejected with `BAD_OPTION`. The getters of a class and other inherited values count like an object's own properties.
  *
  * @example
  * ```ts

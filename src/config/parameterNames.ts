@@ -136,7 +136,8 @@ function essenceOf(name: string): string {
         .toLowerCase();
 }
 
-function isValidName(name: string, allowsTopLevelConnection: boolean): boolean {
+/** Tests whether the lock reads a parameter with this full name. */
+export function isValidName(name: string, allowsTopLevelConnection: boolean): boolean {
     if (name === CONNECT_TIMEOUT_ALIAS) return true;
     if (name.startsWith('options.')) return Object.hasOwn(DEFAULTS, name.slice('options.'.length));
     const [, section, parameter = ''] = PARAMETER_PATTERN.exec(name) ?? [];

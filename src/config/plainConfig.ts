@@ -3,7 +3,7 @@ import { isUint8Array } from 'node:util/types';
 import { ConfigParams } from 'pip-services4-components-node';
 import { badArgument, badOption } from '../errors';
 import type { LockConfig } from './LockConfig';
-import { ineffectiveTlsError, isSectionName, rejectIgnoredNames } from './parameterNames';
+import { ineffectiveTlsError, isSectionName, isValidName, rejectIgnoredNames } from './parameterNames';
 
 /** A full parameter name, such as `connection.host`, and the value that the caller gave it. */
 type Entry = readonly [name: string, value: unknown];
@@ -49,12 +49,41 @@ export function isRedisClient(value: object): boolean {
  * section.
  */
 function flatten(section: object, prefix: string): Entry[] {
-    return Object.entries(section).flatMap(([ownName, value]: Entry): Entry[] => {
-        const name = prefix + ownName;
+    return propertiesOf(section, prefix).flatMap((property): Entry[] => {
+        const name = prefix + property;
+        const value: unknown = Reflect.get(section, property);
         if (typeof value !== 'object' || value === null || !isSectionName(name)) return [[name, value]];
         validateSection(name, value);
         return flatten(value, `${name}.`);
     });
+}
+
+/**
+ * Lists the properties of a section that carry values. `Object.keys` would miss the getters of a class and the defaults
+ * of `Object.create(defaults)`, and the lock would then run without its key prefix or without TLS.
+ *
+ * Methods and non-enumerable data, such as `constructor` and `__esModule`, count only if they have the name of a
+ * parameter.
+ */
+function propertiesOf(section: object, prefix: string): string[] {
+    if (Array.isArray(section)) return Object.keys(section);
+    const properties = new Set(Object.keys(section));
+    for (const owner of prototypeChainOf(section)) {
+        for (const [property, descriptor] of Object.entries(Object.getOwnPropertyDescriptors(owner))) {
+            const isData = descriptor.enumerable === true && typeof descriptor.value !== 'function';
+            if (isData || 'get' in descriptor || isValidName(prefix + property, true)) properties.add(property);
+        }
+    }
+    return [...properties];
+}
+
+/**
+ * Returns an object and its prototypes, without `Object.prototype`. That prototype is recognized by one of its methods,
+ * because an object from another realm, as under Jest, has a different copy of it.
+ */
+function prototypeChainOf(value: object | null): object[] {
+    if (value === null || Object.hasOwn(value, 'isPrototypeOf')) return [];
+    return [value, ...prototypeChainOf(Reflect.getPrototypeOf(value))];
 }
 
 function validateSection(name: string, section: object): void {
@@ -64,7 +93,7 @@ function validateSection(name: string, section: object): void {
     }
     const mistake = describeMistake(section);
     if (mistake !== undefined) throw badOption(name, mistake);
-    if (name === 'options.tls' && Object.keys(section).length === 0) throw ineffectiveTlsError(name);
+    if (name === 'options.tls' && propertiesOf(section, `${name}.`).length === 0) throw ineffectiveTlsError(name);
 }
 
 /**

@@ -1,4 +1,5 @@
 import { inspect } from 'node:util';
+import { runInNewContext } from 'node:vm';
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
 import { ConfigParams } from 'pip-services4-components-node';
@@ -54,10 +55,29 @@ const MISTAKES: readonly [name: string, config: object, message: RegExp][] = [
     ['connections.0.tls', { connections: [{ ...connection, password: SECRET, tls: {} }] }, /connection\.tls: true/],
 ];
 
+/** The ways in which an object can have properties that `Object.keys` does not list. */
+const INHERITING_FORMS: Record<string, (values: object) => object> = {
+    'the getters of a base class': (values) => {
+        class Base {
+            describe(): string {
+                return 'A method is not a parameter.';
+            }
+        }
+        for (const [name, value] of Object.entries(values)) {
+            Object.defineProperty(Base.prototype, name, { get: (): unknown => value });
+        }
+        return new (class extends Base {})();
+    },
+    'Object.create(defaults)': (values) => Object.create(values) as object,
+    'defaults without a prototype': (values) => Object.create(Object.assign(Object.create(null), values)) as object,
+};
+
 const VALID: readonly [description: string, config: object][] = [
     ['a connection at the top level', { ...connection, tls: true }],
     ['full names', { 'connection.host': 'a', 'options.timeout': 1000 }],
     ['short names', { connection: { ip: '::1', ssl: false }, credentials: [{ user: 'a', pass: 'b' }] }],
+    ['an object from another realm', runInNewContext('({ connection: { host: "a" } })') as object],
+    ['a compiled ES module', Object.defineProperty({ connection }, '__esModule', { value: true })],
     ['unset values of any name', { ...connection, password: undefined, db: null, keyPrefix: '', tls: undefined }],
     ['an unset certificate beside a TLS URI', { uri: 'rediss://a', options: { tls: { ca: undefined } } }],
     ['an unset certificate beside tls: false', { ...connection, tls: false, options: { tls: { ca: undefined } } }],
@@ -79,6 +99,41 @@ suite('Configuration as a plain object', () => {
         const lock = await open({ connection: { uri: `redis://${host}:${port}` }, credential: {}, options });
         const lease = await lock.acquire(null, 'key');
         assert.strictEqual(await server.client.get('app:key'), lease.holderId);
+    });
+
+    for (const [form, inherit] of Object.entries(INHERITING_FORMS)) {
+        test(`reads sections and values that come from ${form}`, async () => {
+            const server = await RedisServer.start();
+            const connections = [inherit({ host: server.host, port: server.port })];
+            const lock = await open(inherit({ connections, options: inherit({ key_prefix: 'app:' }) }));
+            const lease = await lock.acquire(null, 'key');
+            assert.strictEqual(await server.client.get('app:key'), lease.holderId);
+        });
+
+        test(`does not connect in clear text if the request for TLS comes from ${form}`, async () => {
+            const { host, port } = await RedisServer.start();
+            const options = { connect_timeout: 100 };
+            const secure = Object.assign(inherit({ tls: true }), { host, port });
+            await assertRejects(open({ connection: secure, options }), 'CONNECTION_FAILED');
+            const tls = inherit({ servername: 'redis.example' });
+            await assertRejects(
+                open({ connection: { host, port }, options: { ...options, tls } }),
+                'CONNECTION_FAILED',
+            );
+        });
+
+        test(`rejects a wrong name that comes from ${form}`, async () => {
+            const config = { connection, options: inherit({ keyPrefix: 'app:' }) };
+            assert.match((await assertRejects(open(config), 'BAD_OPTION')).message, /^options\.keyPrefix /);
+        });
+    }
+
+    test('reads a non-enumerable parameter', async () => {
+        const server = await RedisServer.start();
+        const options = Object.defineProperty({}, 'key_prefix', { value: 'app:' });
+        const lock = await open({ connection: { host: server.host, port: server.port }, options });
+        await lock.acquire(null, 'key');
+        assert.deepEqual(await server.client.keys('*'), ['app:key']);
     });
 
     test('takes an array of connections', async () => {
