@@ -1,6 +1,6 @@
 /*
  * Explains a timeout. There are two usual causes, with different remedies. Either one holder is slow or stuck, or the
- * key changes hands but has more callers than it can serve.
+ * key changes hands but has more callers than it can serve. If Redis has stopped answering, the cause is unknown.
  */
 import type { Contention } from '../acquire/Acquisition';
 import { traceIdOf } from '../context';
@@ -13,6 +13,9 @@ import { wallClockNow } from '../util/time';
 const NESTING_HINT =
     'The holder is this process. If this call is nested inside that lock, pass its lease as the context.';
 
+const UNANSWERED =
+    'The lock was busy earlier, but Redis did not answer the last poll in time, so it may have become free since.';
+
 /**
  * Returns the sentences that follow "Timed out …" in the error. The toolkit sends that message to HTTP clients, so it
  * does not identify the holder.
@@ -20,14 +23,22 @@ const NESTING_HINT =
  * @param clientIds the ids that the caller's `RedisLock` has used
  */
 export function explainTimeout(request: AcquireRequest, contention: Contention, clientIds: readonly string[]): string {
+    if (contention.isLastRequestUnanswered) return UNANSWERED;
     const description = describeWait(contention);
     return mayBeNested(request, contention, clientIds) ? `${description} ${NESTING_HINT}` : description;
 }
 
-/** Logs who held the lock, because the error does not say so. */
+/** Logs who held the lock, because the error does not say so. If Redis has stopped answering, it logs that instead. */
 export function logTimeout(telemetry: Telemetry, request: AcquireRequest, contention: Contention): void {
+    const explanation = contention.isLastRequestUnanswered ? UNANSWERED : describeWaitAndHolder(contention);
+    if (explanation === undefined) return;
+    telemetry.log('info', request, 'Timed out waiting for lock %s. %s', formatKeys([contention.key]), explanation);
+}
+
+/** Returns undefined if the holder cannot be identified. */
+function describeWaitAndHolder(contention: Contention): string | undefined {
     const holder = parseHolderId(contention.holderId ?? '');
-    if (holder === undefined) return;
+    if (holder === undefined) return undefined;
     let holderText = `${holder.host} (pid ${holder.pid})`;
     if (holder.traceId !== undefined) holderText += `, with trace id ${JSON.stringify(holder.traceId)}`;
     const age = Math.max(0, wallClockNow() - holder.requestedAt);
@@ -36,8 +47,7 @@ export function logTimeout(telemetry: Telemetry, request: AcquireRequest, conten
     const whoHolds = contention.hasChangedHands
         ? `The latest holder is ${holderText}.`
         : `The holder is ${holderText}, and requested the lock ${age} ms ago.`;
-    const message = 'Timed out waiting for lock %s. %s %s';
-    telemetry.log('info', request, message, formatKeys([contention.key]), describeWait(contention), whoHolds);
+    return `${describeWait(contention)} ${whoHolds}`;
 }
 
 function describeWait(contention: Contention): string {

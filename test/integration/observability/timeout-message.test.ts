@@ -89,3 +89,35 @@ for (const storeName of ['Redis', 'MemoryStore']) {
         });
     });
 }
+
+suite('The message of LOCK_TIMEOUT if Redis stops answering', () => {
+    for (const [description, keys, options] of [
+        ['an exclusive holder', 'key', {}],
+        ['shared holders', 'key', { mode: 'shared' }],
+        ['one of several keys', ['key', 'later key'], {}],
+    ] as const) {
+        test(`says so in the error and the log, and claims nothing about ${description}`, async () => {
+            const redis = await RedisServer.start();
+            const recorder = new TelemetryRecorder();
+            const lock = await openObservedLock(recorder, { ...redis.settings, 'options.command_timeout': TIMEOUT_MS });
+            await lock.acquire(null, 'key', options);
+            let onTimeout: (() => void) | undefined;
+            stubTime({
+                startTimer: (delay, action) => {
+                    if (delay === TIMEOUT_MS + 1) onTimeout = action;
+                    return realTime.startTimer(delay, action);
+                },
+            });
+            const failure = assertRejects(lock.acquire(null, keys, { timeout: TIMEOUT_MS + 1 }), 'LOCK_TIMEOUT');
+            await waitForWaiters(lock, 'key', 1);
+            redis.pause();
+            onTimeout?.();
+            const { message } = await failure;
+            redis.resume();
+            for (const text of [message, recorder.linesMatching(/Timed out/).join()]) {
+                assert.include(text, 'Redis did not answer the last poll');
+                assert.notMatch(text, /holder|held|waiter|pid/);
+            }
+        });
+    }
+});
