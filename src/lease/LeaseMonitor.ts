@@ -12,6 +12,9 @@ const RENEWALS_PER_RENEW_DEADLINE = 2;
 const RETRIES_PER_TTL = 10;
 const MAX_RETRY_DELAY_MS = 1000;
 
+/** The cause of an expiry that neither a failed renewal nor `maxHoldTime` explains. */
+export const EXPIRED = 'expired';
+
 /** The state of `maxHoldTime`. */
 interface HoldLimit {
     readonly maxHoldTime: number;
@@ -99,7 +102,7 @@ export class LeaseMonitor extends Deadline {
         if (this.remaining() > 0) return undefined;
         if (this.#hasExceededHoldLimit()) return `exceeded its maxHoldTime of ${this.#holdLimit?.maxHoldTime} ms`;
         const renewalError = this.#renewalError?.message.replace(/\.$/, '');
-        return renewalError === undefined ? 'expired' : `expired because it could not be renewed: ${renewalError}`;
+        return renewalError === undefined ? EXPIRED : `expired because it could not be renewed: ${renewalError}`;
     }
 
     /**

@@ -175,7 +175,16 @@ suite('Telemetry', () => {
             await waitFor(() => redis.client.dbsize(), 0);
             await lock.releaseLock('trace', 'key');
             await lock.releaseLock('trace', 'key');
-            assertLossReportedOnce(/expired/);
+            assertLossReportedOnce(
+                /expired .* another caller may have held it .* TTL was 200 ms.* options\.auto_renew/,
+            );
+        });
+
+        test('does not suggest options.auto_renew for a lease, to which that option does not apply', async () => {
+            const lease = await lock.acquire('trace', 'key', { ttl: 200, autoRenew: false });
+            await waitFor(() => redis.client.dbsize(), 0);
+            await lease.release();
+            assertLossReportedOnce(/expired$/);
         });
 
         test('does not report a lock that is left to expire', async () => {
