@@ -1,5 +1,5 @@
 import { abortedError, formatKeys, isTransientError } from '../errors';
-import type { AcquireRequest } from '../lease/AcquireRequest';
+import type { AcquireRequest } from '../request/AcquireRequest';
 import type { Session } from '../session/Session';
 import { monotonicNow, sleep, timeUntil } from '../util/time';
 import { Acquisition } from './Acquisition';

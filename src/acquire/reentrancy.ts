@@ -13,7 +13,7 @@ import { isContextObject } from '../context';
 import type { LockContext } from '../context';
 import { badArgument, formatKeys } from '../errors';
 import type { Session } from '../session/Session';
-import type { AcquireRequest } from '../lease/AcquireRequest';
+import type { AcquireRequest } from '../request/AcquireRequest';
 import type { Grant } from '../lease/Grant';
 import { LeaseHandle } from '../lease/LeaseHandle';
 

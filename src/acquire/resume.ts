@@ -3,7 +3,7 @@ import type { Session } from '../session/Session';
 import { parseHolderId } from '../store/holderId';
 import { NEW_TICKET } from '../store/LockStore';
 import type { Contended, LockStore } from '../store/LockStore';
-import type { AcquireRequest } from '../lease/AcquireRequest';
+import type { AcquireRequest } from '../request/AcquireRequest';
 import type { AcquireResult } from './Acquisition';
 import { Grant } from '../lease/Grant';
 import { acceptsCall } from './reentrancy';

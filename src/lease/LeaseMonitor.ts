@@ -1,9 +1,8 @@
+import { RENEWALS_PER_TTL } from '../request/AcquireRequest';
 import { monotonicNow, startTimer, stopTimer, timeUntil } from '../util/time';
 import { Deadline } from './Deadline';
 import type { Instant } from './Deadline';
 
-/** Renewing three times per TTL leaves two thirds of it for retries. */
-export const RENEWALS_PER_TTL = 3;
 /**
  * With `renewDeadline`, a renewal begins no later than halfway to that deadline, which leaves the other half for
  * retries. The default deadline of `campaign` is two thirds of the TTL, so a leader renews at the usual interval.

@@ -5,7 +5,7 @@
 import type { Contention } from '../acquire/Acquisition';
 import { traceIdOf } from '../context';
 import { formatKeys } from '../errors';
-import type { AcquireRequest } from '../lease/AcquireRequest';
+import type { AcquireRequest } from '../request/AcquireRequest';
 import type { Telemetry } from '../observability/Telemetry';
 import { parseHolderId } from '../store/holderId';
 import { wallClockNow } from '../util/time';

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isatty } from 'node:tty';
 import { errorCode, isLockError } from '../../errors';
 import type { Lease, RedisLock } from '../../index';
-import { defaultRenewDeadline } from '../../lease/AcquireRequest';
+import { defaultRenewDeadline } from '../../request/AcquireRequest';
 import { LeaseHandle } from '../../lease/LeaseHandle';
 import { ExitCode, exitCodeForSignal } from '../exitCodes';
 import { printMessage } from '../output';

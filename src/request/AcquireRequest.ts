@@ -8,7 +8,6 @@ import type { LockKeys } from '../keys';
 import { wallClockNow } from '../util/time';
 import type { AcquireOptions } from './AcquireOptions';
 import { rejectSurplusArgument } from './argumentLists';
-import { RENEWALS_PER_TTL } from './LeaseMonitor';
 
 /**
  * Who ends a lease. This determines what `close` does with the lease:
@@ -72,6 +71,9 @@ export interface AcquireRequest {
     /** How many callers can hold the lock at once: 1 if it is exclusive, Infinity if it is shared. */
     readonly permits: number;
 }
+
+/** How often a lease is renewed automatically. Renewing three times per TTL leaves two thirds of it for retries. */
+export const RENEWALS_PER_TTL = 3;
 
 const MAX_OWNER_LENGTH = 100;
 
