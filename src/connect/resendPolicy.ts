@@ -31,7 +31,7 @@ export interface Circumstances {
     readonly uploadsSinceSent: number;
 }
 
-export type NextStep =
+export type ResendDecision =
     /** The call fails with the error of this attempt. */
     | { readonly action: 'fail' }
     /** The call makes another attempt, if it has time left. */
@@ -48,7 +48,11 @@ export const FIRST_ATTEMPT: Attempt = {
 export const FIRST_ATTEMPT_ON_ONE_CONNECTION: Attempt = { ...FIRST_ATTEMPT, resendsLeft: 0 };
 
 /** Returns what a call does after `attempt` has failed with `error`, an error of ioredis. */
-export function nextStep(attempt: Attempt, error: unknown, { isOpen, uploadsSinceSent }: Circumstances): NextStep {
+export function decideResend(
+    attempt: Attempt,
+    error: unknown,
+    { isOpen, uploadsSinceSent }: Circumstances,
+): ResendDecision {
     const kind = failureKind(error);
     if (kind === 'script-missing') {
         const mustUpload = uploadsSinceSent < MAX_CONCURRENT_UPLOADS;

@@ -1,5 +1,5 @@
 import { assert } from 'chai';
-import { FIRST_ATTEMPT, FIRST_ATTEMPT_ON_ONE_CONNECTION, nextStep } from '../../src/connect/resendPolicy';
+import { FIRST_ATTEMPT, FIRST_ATTEMPT_ON_ONE_CONNECTION, decideResend } from '../../src/connect/resendPolicy';
 import type { Attempt, Circumstances } from '../../src/connect/resendPolicy';
 
 const SCRIPT_MISSING = new Error('NOSCRIPT No matching script.');
@@ -10,14 +10,14 @@ const OPEN: Circumstances = { isOpen: true, uploadsSinceSent: 0 };
 /** Returns the attempt that follows a series of errors, and fails the test if the call gives up instead. */
 function attemptAfter(errors: readonly Error[], first = FIRST_ATTEMPT, circumstances = OPEN): Attempt {
     return errors.reduce((attempt, error) => {
-        const step = nextStep(attempt, error, circumstances);
+        const step = decideResend(attempt, error, circumstances);
         return step.action === 'fail' ? assert.fail(`The call gave up after "${error.message}"`) : step.attempt;
     }, first);
 }
 
 suite('The next step after a script has failed', () => {
     test('a missing script is uploaded at once, even while opening', () => {
-        assert.deepEqual(nextStep(FIRST_ATTEMPT, SCRIPT_MISSING, { ...OPEN, isOpen: false }), {
+        assert.deepEqual(decideResend(FIRST_ATTEMPT, SCRIPT_MISSING, { ...OPEN, isOpen: false }), {
             action: 'resend-now',
             attempt: { ...FIRST_ATTEMPT, mustUpload: true },
         });
@@ -39,11 +39,11 @@ suite('The next step after a script has failed', () => {
 
     test('a call survives three broken connections, but not four', () => {
         const attempt = attemptAfter([DISCONNECTED, DISCONNECTED, DISCONNECTED]);
-        assert.strictEqual(nextStep(attempt, DISCONNECTED, OPEN).action, 'fail');
+        assert.strictEqual(decideResend(attempt, DISCONNECTED, OPEN).action, 'fail');
     });
 
     test('a call that is limited to one connection fails when that breaks', () => {
-        assert.strictEqual(nextStep(FIRST_ATTEMPT_ON_ONE_CONNECTION, DISCONNECTED, OPEN).action, 'fail');
+        assert.strictEqual(decideResend(FIRST_ATTEMPT_ON_ONE_CONNECTION, DISCONNECTED, OPEN).action, 'fail');
     });
 
     test('a script that a demoted primary has refused is resent after a pause, any number of times', () => {
@@ -51,16 +51,16 @@ suite('The next step after a script has failed', () => {
             Array.from({ length: 10 }, () => DEMOTED),
             FIRST_ATTEMPT_ON_ONE_CONNECTION,
         );
-        assert.strictEqual(nextStep(attempt, DEMOTED, OPEN).action, 'resend-after-pause');
+        assert.strictEqual(decideResend(attempt, DEMOTED, OPEN).action, 'resend-after-pause');
     });
 
     test('a connection that is not open resends after neither a disconnect nor a demotion', () => {
         for (const error of [DISCONNECTED, DEMOTED]) {
-            assert.strictEqual(nextStep(FIRST_ATTEMPT, error, { ...OPEN, isOpen: false }).action, 'fail');
+            assert.strictEqual(decideResend(FIRST_ATTEMPT, error, { ...OPEN, isOpen: false }).action, 'fail');
         }
     });
 
     test('any other error ends the call', () => {
-        assert.strictEqual(nextStep(FIRST_ATTEMPT, new Error('OOM command not allowed'), OPEN).action, 'fail');
+        assert.strictEqual(decideResend(FIRST_ATTEMPT, new Error('OOM command not allowed'), OPEN).action, 'fail');
     });
 });
