@@ -1,0 +1,121 @@
+import type { Settings } from '../config/settings';
+import { isUnexplainedDisconnect } from '../connect/failures';
+import { reasonOf } from '../errors';
+import type { Telemetry } from '../observability/Telemetry';
+import type { StoreListener } from '../store/LockStore';
+import { monotonicNow } from '../util/time';
+import type { WaiterRegistry } from './Waiter';
+
+/** Limits the messages about one outage, in case a server words each refusal differently. */
+const MAX_CAUSES_PER_OUTAGE = 10;
+
+/**
+ * For this long after a reconnect that followed an idle timeout, an unexplained disconnect from another node counts as
+ * an idle timeout too, and not as an outage.
+ *
+ * The nodes of a Cluster or of Redlock close their idle connections at about the same time. When the client has
+ * reconnected to the first node, it renews its leases. A renewal can then be in flight to the second node just when
+ * that node closes its connection, so that the connection does not look idle.
+ */
+const IDLE_CLOSE_SPREAD_MS = 500;
+
+/** What the observer needs of its `Session`. */
+interface ObservedSession {
+    readonly settings: Settings;
+    readonly telemetry: Telemetry;
+    readonly waiters: WaiterRegistry;
+    readonly opened: Promise<unknown>;
+    onConnectionChange(): void;
+}
+
+/**
+ * Listens to the store of one session. It decides which disconnects count as outages, and logs the outages and the other
+ * problems of the connection. It also passes the store's notifications on to the session's waiters.
+ */
+export class ConnectionObserver implements StoreListener {
+    readonly #session: ObservedSession;
+    /** The causes that have been logged for each ongoing outage, by address. */
+    readonly #reportedCauses = new Map<string, Set<string>>();
+    #lastIdleReconnect = { address: '', at: -Infinity };
+
+    constructor(session: ObservedSession) {
+        this.#session = session;
+    }
+
+    /** How many servers have an outage at present. */
+    get outageCount(): number {
+        return this.#reportedCauses.size;
+    }
+
+    onNotification(holderId?: string): void {
+        this.#session.waiters.notify(holderId);
+    }
+
+    onNotificationsMissing(address: string): void {
+        const message =
+            'No notifications arrive from Redis at %s, so waiters poll every %d ms (options.retry_timeout). ' +
+            'Allow SUBSCRIBE, and PUBLISH in scripts, on the channels redis-lock:*.';
+        this.#session.telemetry.warnOnce(null, message, address, this.#session.settings.retry_timeout);
+    }
+
+    /**
+     * Begins an outage, unless the server has merely closed an idle connection. In that case, an outage begins only if
+     * the reconnect fails.
+     *
+     * After an idle connection was closed, the leases are not renewed until the reconnect has succeeded or failed. An
+     * immediate renewal could not reach this server. It could also reach the other nodes just as they close their own
+     * idle connections, which would then look like an outage.
+     */
+    onConnectionLost(address: string, cause: Error, wasIdle = false): void {
+        const last = this.#lastIdleReconnect;
+        const followsOtherNode = last.address !== address && monotonicNow() - last.at < IDLE_CLOSE_SPREAD_MS;
+        if (!wasIdle && !(followsOtherNode && isUnexplainedDisconnect(cause))) this.#beginOutage(address, cause);
+    }
+
+    /** Logs each new cause of an outage once. A changed password, for example, shows only on reconnecting. */
+    onReconnectFailed(address: string, cause: Error): void {
+        const [reported, reason] = [this.#reportedCauses.get(address), reasonOf(cause)];
+        if (reported === undefined) return this.#beginOutage(address, cause);
+        if (reported.has(reason) || reported.size >= MAX_CAUSES_PER_OUTAGE || isUnexplainedDisconnect(cause)) return;
+        reported.add(reason);
+        const message = 'Cannot reconnect to Redis at %s: %s';
+        this.#reportIfOpened(() => this.#session.telemetry.log('warn', null, message, address, reason));
+    }
+
+    onConnectionRestored(address: string, downtimeMs: number): void {
+        if (this.#reportedCauses.delete(address)) {
+            this.#reportIfOpened(() => this.#session.telemetry.connectionRestored(address, downtimeMs));
+        } else {
+            this.#lastIdleReconnect = { address, at: monotonicNow() };
+        }
+        this.#session.onConnectionChange();
+    }
+
+    onFewerReplicas(address: string, required: number): void {
+        const message =
+            'Redis at %s was promoted, and confirms locks with %d of %d replicas (options.replicas). ' +
+            'Until the others have synchronized, another failover can lose locks.';
+        this.#session.telemetry.log('warn', null, message, address, required, this.#session.settings.replicas);
+    }
+
+    onResetUnavailable(): void {
+        const message =
+            'This runtime cannot reset a TLS connection. After a network fault, a request can therefore reach Redis ' +
+            'after its rollback, and leave a lock without a holder until its TTL ends.';
+        this.#reportIfOpened(() => this.#session.telemetry.warnOnce(null, message));
+    }
+
+    #beginOutage(address: string, cause: Error): void {
+        this.#reportedCauses.set(address, new Set([reasonOf(cause)]));
+        this.#reportIfOpened(() => this.#session.telemetry.connectionLost(address, cause));
+        this.#session.onConnectionChange();
+    }
+
+    /**
+     * Reports a connection problem once the session has opened, which it can do although a Redlock node is down. If the
+     * session fails to open, the report is dropped, because the error of `open` already describes the problem.
+     */
+    #reportIfOpened(report: () => void): void {
+        this.#session.opened.then(report, () => undefined);
+    }
+}
