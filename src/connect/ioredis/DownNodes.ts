@@ -19,6 +19,8 @@ type ClusterState = 'ok' | 'down' | 'unknown';
 interface NodeRecord {
     readonly onDown: () => void;
     isDown: boolean;
+    /** Stays true when the node recovers, which it can do while a refresh that has skipped it is still running. */
+    hasBeenDown: boolean;
     nextCheckAt: number;
 }
 
@@ -33,10 +35,20 @@ interface NodeRecord {
 export class DownNodes {
     readonly #cluster: ClusterClient;
     readonly #records = new WeakMap<NodeClient, NodeRecord>();
+    readonly #seeds: ClusterClient['startupNodes'];
+    /** The nodes that the last refresh may have skipped, from its failure until the client is connected again. */
+    #skippedNodes: ClusterClient['startupNodes'] = [];
+    #isClusterInfoDenied = false;
     #nextRefreshAt = -Infinity;
 
     constructor(cluster: ClusterClient) {
         this.#cluster = cluster;
+        this.#seeds = cluster.startupNodes;
+        cluster.on('connecting', () => this.#alternateSeeds());
+        cluster.on('ready', () => {
+            this.#skippedNodes = [];
+            cluster.startupNodes = this.#seeds;
+        });
     }
 
     /**
@@ -45,7 +57,7 @@ export class DownNodes {
      * @param onDown called when such a reply or {@link suspect} reveals that the node is down, possibly more than once
      */
     watch(node: NodeClient, onDown: () => void): void {
-        this.#records.set(node, { onDown, isDown: false, nextCheckAt: -Infinity });
+        this.#records.set(node, { onDown, isDown: false, hasBeenDown: false, nextCheckAt: -Infinity });
         // This hook sees every error reply, also those that ioredis handles by itself.
         const { reconnectOnError } = node.options;
         node.options.reconnectOnError = (error) => {
@@ -88,6 +100,35 @@ export class DownNodes {
         if (isDown) throw new Error(CLUSTER_DOWN);
     }
 
+    /** Reads the slot map again. Never rejects. */
+    async refreshSlots(): Promise<void> {
+        const error = await new Promise((resolve) => this.#cluster.refreshSlotsCache(resolve));
+        if (!error || this.#cluster.status !== 'ready') return;
+        // No working node answers, for example because all pods have new addresses. Start again from the seeds.
+        this.#skippedNodes = this.#cluster
+            .nodes('all')
+            .filter((node) => this.#records.get(node)?.hasBeenDown)
+            .map(({ options: { host, port } }) => ({ host, port }));
+        this.#cluster.disconnect(true);
+    }
+
+    /**
+     * Makes every second connection attempt start from the skipped nodes instead of the seeds. If the seeds have died
+     * for good, those nodes are the only way back into the Cluster.
+     *
+     * The skipped nodes may also be all that is left of a Cluster that has been replaced, and whose successor will
+     * appear behind the seeds. So an attempt that starts from them uses the ready check of ioredis, and fails for as
+     * long as their Cluster is down.
+     *
+     * Called when an attempt has just read `startupNodes`, so the new value applies to the next attempt.
+     */
+    #alternateSeeds(): void {
+        const cluster = this.#cluster;
+        const usesSeeds = cluster.startupNodes === this.#seeds;
+        cluster.options.enableReadyCheck = !usesSeeds && !this.#isClusterInfoDenied;
+        cluster.startupNodes = usesSeeds && this.#skippedNodes.length > 0 ? this.#skippedNodes : this.#seeds;
+    }
+
     /**
      * Asks a node for the state of its Cluster. A CLUSTERDOWN reply alone does not prove that the node is down, because
      * a working node gives the same reply for a hash slot that has no owner.
@@ -99,6 +140,7 @@ export class DownNodes {
         // A broken connection is reported by the events of the node.
         const state = await readState(node).catch(() => undefined);
         if (state === undefined) return;
+        this.#isClusterInfoDenied = state === 'unknown';
         const isDown = state === 'down' || (state === 'unknown' && hasRefused);
         this.#record(node, isDown);
         if (isDown) record.onDown();
@@ -106,10 +148,13 @@ export class DownNodes {
 
     #record(node: NodeClient, isDown: boolean): void {
         const record = this.#records.get(node);
-        if (record !== undefined) record.isDown = isDown;
+        if (record !== undefined) {
+            record.isDown = isDown;
+            record.hasBeenDown ||= isDown;
+        }
         if (!isDown || this.#cluster.status !== 'ready' || monotonicNow() < this.#nextRefreshAt) return;
         this.#nextRefreshAt = monotonicNow() + MIN_REFRESH_INTERVAL_MS;
-        void refreshSlots(this.#cluster);
+        void this.refreshSlots();
     }
 
     #nodeOf(subscriber: NodeClient): NodeClient | undefined {
@@ -120,13 +165,6 @@ export class DownNodes {
         const candidates = this.#cluster.nodes('master').filter((node) => !this.has(node));
         return candidates[Math.floor(Math.random() * candidates.length)];
     }
-}
-
-/** Reads the slot map again. Never rejects. */
-export async function refreshSlots(cluster: ClusterClient): Promise<void> {
-    const error = await new Promise((resolve) => cluster.refreshSlotsCache(resolve));
-    // No known node answers, for example because all pods have new addresses. Start again from the seeds.
-    if (error && cluster.status === 'ready') cluster.disconnect(true);
 }
 
 async function readState(node: NodeClient): Promise<ClusterState> {

@@ -14,6 +14,7 @@
  * - `Redis#prevCondition` exists only while a client reconnects (`select` on an application's client).
  * - A client reads its `options` whenever it connects or gets an error reply, so they can be changed (rotated
  *   passwords, the SNI name of each Cluster node, the cause of a reconnect).
+ * - A Cluster reads `startupNodes` before its `connecting` event, and `enableReadyCheck` after it (a dead seed).
  * - The result of `natMap` reaches `tls.connect` (a Sentinel that announces an IP address).
  * - A Cluster reads the slot map through `duplicate` of a node (the explanation of a certificate that does not match,
  *   and the choice of a node that is not cut off from its Cluster).

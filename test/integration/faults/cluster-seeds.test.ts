@@ -1,0 +1,99 @@
+import { assert } from 'chai';
+import { Cluster } from 'ioredis';
+import type { RedisLock } from '../../../src';
+import { assertRejects } from '../../support/assertRejects';
+import { openLock } from '../../support/locks';
+import { RedisServer } from '../../support/RedisServer';
+import { TcpProxy } from '../../support/TcpProxy';
+import { waitFor } from '../../support/waitFor';
+
+const ALL_SLOTS = Array.from({ length: 16_384 }, (_, slot) => slot);
+const CLUSTER = { 'options.topology': 'cluster' };
+/** Its hash slot is not 0, which is the only slot of the seed. */
+const KEY = 'key';
+
+/** Starts a node that serves these slots. Its Cluster is down whenever it knows of a slot without an owner. */
+async function startNode(slots: readonly number[]): Promise<RedisServer> {
+    const config = 'cluster-enabled yes\ncluster-node-timeout 60000\ncluster-announce-ip 127.0.0.1';
+    const node = await RedisServer.start([], config);
+    await node.client.cluster('ADDSLOTS', ...slots);
+    return node;
+}
+
+function waitForState({ client }: RedisServer, state: 'ok' | 'fail'): Promise<void> {
+    return waitFor(async () => (await client.cluster('INFO')).includes(`cluster_state:${state}`));
+}
+
+async function assertLocksOn({ client }: RedisServer, lock: RedisLock): Promise<void> {
+    const { holderId } = await lock.acquire(null, KEY, { timeout: 60_000 });
+    assert.strictEqual(await client.get(KEY), holderId);
+}
+
+suite('A Cluster whose only seed has died, while another node answers CLUSTERDOWN', () => {
+    let seed: RedisServer;
+    let survivor: RedisServer;
+    let proxy: TcpProxy;
+
+    setup(async () => {
+        [seed, survivor] = await Promise.all([startNode([0]), startNode(ALL_SLOTS.slice(1))]);
+        await seed.client.cluster('MEET', survivor.host, survivor.port);
+        await Promise.all([waitForState(seed, 'ok'), waitForState(survivor, 'ok')]);
+        proxy = await TcpProxy.start(seed.port);
+    });
+
+    /** Resolves when the client has found no working node, and has returned to the address of the seed. */
+    async function killSeed(lock: RedisLock): Promise<void> {
+        const id = await seed.client.cluster('MYID');
+        await seed.stop();
+        await survivor.client.cluster('FORGET', id);
+        await waitForState(survivor, 'fail');
+        const connections = proxy.connectionCount;
+        await assertRejects(lock.tryAcquire(null, KEY), 'CONNECTION_FAILED');
+        await waitFor(() => proxy.connectionCount > connections);
+    }
+
+    /** Resolves when the client has tried the seed, the survivor, and the seed again. */
+    async function waitForFailedAttempts(): Promise<void> {
+        await survivor.client.config('RESETSTAT');
+        await waitFor(async () => (await survivor.client.info('commandstats')).includes('cmdstat_cluster'));
+        const connections = proxy.connectionCount;
+        await waitFor(() => proxy.connectionCount > connections);
+    }
+
+    test('is found again when the slots of the seed have been reassigned', async () => {
+        const seeds = [proxy.port];
+        const lock = await openLock({}, new Cluster(seeds, { lazyConnect: true }));
+        await killSeed(lock);
+        await waitForFailedAttempts();
+
+        await survivor.client.cluster('ADDSLOTS', 0);
+
+        await assertLocksOn(survivor, lock);
+        assert.deepEqual(seeds, [proxy.port]);
+    });
+
+    test('is found again by a user who may not run CLUSTER INFO', async () => {
+        const rules = ['on', '>secret', '~*', '&*', '+@all', '-cluster', '+cluster|slots'];
+        for (const { client } of [seed, survivor]) await client.call('ACL', 'SETUSER', 'locks', ...rules);
+        const credential = { 'credential.username': 'locks', 'credential.password': 'secret' };
+        const lock = await openLock({ ...proxy.settings, ...CLUSTER, ...credential });
+        await killSeed(lock);
+
+        await survivor.client.cluster('ADDSLOTS', 0);
+
+        await assertLocksOn(survivor, lock);
+    });
+
+    test('is left for the new Cluster to which the address of the seed leads later', async () => {
+        const [lock, successor] = await Promise.all([
+            openLock({ ...proxy.settings, ...CLUSTER }),
+            startNode(ALL_SLOTS),
+        ]);
+        await killSeed(lock);
+        await waitForFailedAttempts();
+
+        proxy.redirect(successor.port);
+
+        await assertLocksOn(successor, lock);
+    });
+});
