@@ -53,7 +53,8 @@ suite('Cluster', () => {
         const requests = new AsyncLocalStorage<string>();
         afterTest(() => requests.disable());
         const socketContexts = recordSocketContexts(requests);
-        await requests.run('first', () => Promise.all(connection.primaries().map((node) => node.call('ping'))));
+        const primaries = await connection.primaries();
+        await requests.run('first', () => Promise.all(primaries.map((node) => node.call('ping'))));
         assert.isNotEmpty(socketContexts);
         assert.notInclude(socketContexts, 'first');
     });
@@ -224,9 +225,9 @@ suite('Cluster', () => {
         for (const { client } of cluster.servers) {
             const denials = (await client.call('ACL', 'LOG')) as string[][];
             const objects = denials.map((entry) => entry[entry.indexOf('object') + 1]);
-            // The key that `open` probes, and the CLIENT commands of ioredis, may be denied.
+            // The keys that `open` probes, and the CLIENT commands of ioredis, may be denied.
             assert.isTrue(
-                objects.every((object) => /^(redis-lock:{wu}|client.*)$/.test(String(object))),
+                objects.every((object) => /^(redis-lock:{\w+}|client.*)$/.test(String(object))),
                 objects.join(' '),
             );
         }
@@ -329,7 +330,7 @@ suite('Cluster', () => {
             await sleep(800);
             for (const server of others) server.resume();
             const length = await lengthWhenSettled;
-            await Promise.allSettled(connection.primaries().map((node) => node.call('ping')));
+            await Promise.allSettled((await connection.primaries()).map((node) => node.call('ping')));
             assert.strictEqual(await connection.run(APPEND, ['key'], ['later']), length + 1);
         });
 

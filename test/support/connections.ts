@@ -50,7 +50,7 @@ export async function assertAbandonedRequestIsDiscarded(
     const key = 'abandoned';
     await server.client.del(key);
     await connection.run(APPEND, [key], ['cached']);
-    const primary = connection.primaries().find(({ address }) => address === connection.addressOf(key));
+    const primary = (await connection.primaries()).find(({ address }) => address === connection.addressOf(key));
     const clientId = Number(await primary?.call('client', 'id'));
     server.pause();
     const request = connection.run({ ...APPEND, hasIdempotentReply: false }, [key], ['x'.repeat(1_000_000)]);

@@ -1,6 +1,7 @@
 /** Collects the facts about a deployment. Judging them is left to the checks, which do no I/O. */
 import type { Primary, RedisConnection } from '../../connect/RedisConnection';
 import type { Settings } from '../../config/settings';
+import { isLockError } from '../../errors';
 import { validateKey } from '../../keys';
 import type { RedisLock } from '../../lock/RedisLock';
 import { createClientId } from '../../store/holderId';
@@ -96,7 +97,9 @@ async function observeConnection(
         await store.open(IGNORE_EVENTS);
         await store.subscribe(createClientId());
         await awaitSubscription(connection, settings);
-        const primaries = await Promise.all(connection.primaries().map(observePrimary));
+        const primaries = await Promise.all(
+            (await connection.primaries()).map((primary) => observePrimary(primary, connection)),
+        );
         const { address, isSubscribed } = connection;
         return [{ status: 'connected', address, receivesNotifications: isSubscribed }, primaries];
     } catch (error) {
@@ -114,8 +117,13 @@ async function awaitSubscription(connection: RedisConnection, { command_timeout 
     }
 }
 
-async function observePrimary(primary: Primary): Promise<PrimaryObservation> {
-    const reply = await primary.call('info').catch(() => '');
+async function observePrimary(primary: Primary, { isCluster }: RedisConnection): Promise<PrimaryObservation> {
+    const reply = await primary.call('info').catch((error: unknown) => {
+        // A Cluster opens although one of its primaries is down. In another topology, the server has just answered, so
+        // a closed connection is how a proxy denies INFO.
+        if (isCluster && isLockError(error, 'CONNECTION_FAILED')) throw error;
+        return '';
+    });
     const fields = [...String(reply).matchAll(/^(\w+):(.*)$/gm)].map(
         ([, name = '', value = '']) => [name, value] as const,
     );

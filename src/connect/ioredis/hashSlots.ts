@@ -1,6 +1,7 @@
 /* Finds out which primary of a Cluster serves which keys. */
 import { Command } from 'ioredis';
 import { waitAtMost } from '../../util/time';
+import { clusterAddressOf } from './RedisClient';
 import type { ClusterClient } from './RedisClient';
 
 /** Identifies the primary of each hash slot. */
@@ -29,10 +30,21 @@ export function slotOwners(cluster: ClusterClient): SlotOwners {
 }
 
 /**
+ * Whether the client lists no node for some primary of its slot map. ioredis drops a node when its connection closes,
+ * and lists it again after the next refresh of the map.
+ */
+export function hasForgottenPrimary(cluster: ClusterClient): boolean {
+    const listed = new Set(cluster.nodes('master').map(clusterAddressOf));
+    return slotOwners(cluster).some((owner) => owner !== undefined && !listed.has(owner));
+}
+
+/**
  * Asks a node for the current primary of each slot. Falls back on {@link slotOwners} if the node knows no slots, or
  * does not reply within `limit` milliseconds.
  */
 export async function readSlotOwners(cluster: ClusterClient, limit: number): Promise<SlotOwners> {
+    // A client that is still connecting may have no map to fall back on.
+    if (cluster.status === 'connecting') await new Promise((resolve) => cluster.delayUntilReady(resolve));
     const ranges = await waitAtMost(cluster.call('cluster', 'slots'), limit).catch(() => undefined);
     if (!Array.isArray(ranges) || ranges.length === 0) return slotOwners(cluster);
     const owners: SlotOwners = Array.from({ length: SLOT_COUNT });

@@ -206,9 +206,8 @@ export class RedisStore implements LockStore {
 
     async list(pattern: string): Promise<string[]> {
         const prefix = this.#settings.key_prefix;
-        const scans = this.#connection
-            .primaries()
-            .map((primary) => scanLockKeys(primary, escapeGlob(prefix) + pattern));
+        const primaries = await this.#connection.primaries();
+        const scans = primaries.map((primary) => scanLockKeys(primary, escapeGlob(prefix) + pattern));
         const lockKeys = new Set((await Promise.all(scans)).flat());
         return [...lockKeys].map((lockKey) => lockKey.slice(prefix.length));
     }

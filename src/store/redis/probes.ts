@@ -3,7 +3,8 @@ import { isKeyForbidden, isUnexplainedDisconnect } from '../../connect/failures'
 import type { RedisConnection } from '../../connect/RedisConnection';
 import type { Settings } from '../../config/settings';
 import { badOption, isLockError, isTransientError, markAsRefusal, reasonOf } from '../../errors';
-import { scriptKeysFor } from './auxiliaryKeys';
+import { waitAtMost } from '../../util/time';
+import { hasHashTag, scriptKeysFor } from './auxiliaryKeys';
 import { RELEASE, TRANSFER } from './scripts';
 
 /**
@@ -11,18 +12,22 @@ import { RELEASE, TRANSFER } from './scripts';
  * rejects one of them.
  */
 const PROBE_KEYS = ['redis-lock:{wu}', 'redis-lock:{ru}'] as const;
+/** The start of the keys with which the other primaries of a Cluster are probed. */
+const PROBE_STEM = 'redis-lock';
 const PROBE_HOLDER = 'redis-lock-probe';
+
+/** How long a probe waits for one Cluster node, before it turns to the others. */
+const SLOW_NODE_MS = 200;
 
 /**
  * Releases a lock that nobody holds, which changes nothing. The request fails if the server is a replica, if the
  * configured topology is wrong, or if the user lacks a permission that the script needs.
  */
-export async function probeScripts(connection: RedisConnection, { topology, key_prefix }: Settings): Promise<void> {
-    const keys = topology === 'cluster' ? PROBE_KEYS.slice(0, 1) : PROBE_KEYS;
+export async function probeScripts(connection: RedisConnection, { key_prefix }: Settings): Promise<void> {
+    const probe = (key: string): Promise<unknown> => connection.run(RELEASE, scriptKeysFor(key), [PROBE_HOLDER, 0]);
     try {
-        await Promise.all(
-            keys.map((key) => connection.run(RELEASE, scriptKeysFor(key_prefix + key), [PROBE_HOLDER, 0])),
-        );
+        if (connection.isCluster) await probeAnyPrimary(connection, key_prefix, probe);
+        else await Promise.all(PROBE_KEYS.map((key) => probe(key_prefix + key)));
     } catch (error) {
         // An ACL may restrict the user to the application's own keys, which is no reason not to open.
         if (!isKeyForbidden(error)) throw error;
@@ -70,22 +75,55 @@ async function probeWait(connection: RedisConnection, settings: Settings, isLast
  */
 async function probeUptime(connection: RedisConnection, { key_prefix }: Settings): Promise<void> {
     try {
-        await connection.run(TRANSFER, scriptKeysFor(key_prefix + PROBE_KEYS[0]), [PROBE_HOLDER, PROBE_HOLDER, 1, 1]);
+        await probeAnyPrimary(connection, key_prefix, (key) =>
+            connection.run(TRANSFER, scriptKeysFor(key), [PROBE_HOLDER, PROBE_HOLDER, 1, 1]),
+        );
     } catch (error) {
         if (!isKeyForbidden(error)) throw error;
         await callAnyPrimary(connection, 'info', 'server');
     }
 }
 
-/** One success is enough, so that an unavailable Cluster node does not prevent opening. */
+/**
+ * Runs a probe on one key. If the Cluster primary of that key is unavailable or slow, the probe also runs on every
+ * other primary. They are not probed from the start, because that would cost each client a connection to each of them.
+ */
+async function probeAnyPrimary(
+    connection: RedisConnection,
+    prefix: string,
+    probe: (key: string) => Promise<unknown>,
+): Promise<void> {
+    const first = probe(prefix + PROBE_KEYS[0]);
+    // If the prefix has a hash tag, all locks are in one hash slot, so no other primary is of any use.
+    if (!connection.isCluster || hasHashTag(prefix)) return void (await first);
+    const succeeds = first.then(
+        () => true,
+        (error: Error) => (isTransientError(error) ? false : Promise.reject(error)),
+    );
+    if (await waitAtMost(succeeds, SLOW_NODE_MS)) return;
+    const others = connection
+        .keyPerPrimary(prefix + PROBE_STEM, SLOW_NODE_MS)
+        .then((keys) => anySuccess(keys.map(probe)));
+    await anySuccess([first, others]);
+}
+
 async function callAnyPrimary(
     connection: RedisConnection,
     command: string,
     ...args: (string | number)[]
 ): Promise<void> {
-    try {
-        await Promise.any(connection.primaries().map((primary) => primary.call(command, ...args)));
-    } catch (error) {
-        throw (error as AggregateError).errors[0];
-    }
+    await anySuccess((await connection.primaries()).map((primary) => primary.call(command, ...args)));
+}
+
+/**
+ * Resolves at the first success, so that an unavailable Cluster node does not prevent opening. Rejects at the first
+ * error that no retry can cure, so that a silent node does not hide a wrong configuration.
+ */
+function anySuccess(requests: readonly Promise<unknown>[]): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+        for (const request of requests) request.catch((error: Error) => isTransientError(error) || reject(error));
+        Promise.any(requests).then(resolve, ({ errors }: { errors: [Error, ...Error[]] }) =>
+            reject(errors.find((error) => isLockError(error, 'SERVER_REFUSED')) ?? errors[0]),
+        );
+    });
 }

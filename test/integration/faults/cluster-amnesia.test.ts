@@ -1,6 +1,6 @@
 import { assertRejects } from '../../support/assertRejects';
 import { afterTest } from '../../support/hooks';
-import { connectionSettings, createLock, openLock } from '../../support/locks';
+import { connectionSettings, openLock } from '../../support/locks';
 import { RedisCluster } from '../../support/RedisCluster';
 import { waitFor } from '../../support/waitFor';
 
@@ -25,11 +25,9 @@ suite('A Cluster primary that has forgotten its Cluster', () => {
             await waitFor(async () => (await client.get(KEY).catch(String))?.endsWith(' :0'), true, 60_000);
         }
         const seeds = connectionSettings(survivors);
-        const newcomer = createLock({ ...seeds, 'options.topology': 'cluster', 'options.connect_timeout': 500 });
+        const newcomer = await openLock({ ...seeds, 'options.topology': 'cluster' });
         await waitFor(async () => {
-            // Opening fails too if its probe belongs to the same primary.
-            const request = newcomer.open(null).then(() => newcomer.tryAcquire(null, KEY));
-            const { message } = await assertRejects(request, 'CONNECTION_FAILED');
+            const { message } = await assertRejects(newcomer.tryAcquire(null, KEY), 'CONNECTION_FAILED');
             return message.includes('whose address the others have lost');
         });
     });

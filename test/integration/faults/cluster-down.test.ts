@@ -111,10 +111,8 @@ suite('A Cluster node that stays reachable, but is cut off from the others', () 
         await primary.client.cluster('DELSLOTS', await primary.client.cluster('KEYSLOT', KEY));
         await assertRejects(connection.run(APPEND, [KEY], ['refused']), 'CONNECTION_FAILED');
         // This reply follows that to the client's question about the state of the node.
-        await connection
-            .primaries()
-            .find(({ address }) => address.endsWith(`:${primary.port}`))
-            ?.call('ping');
+        const primaries = await connection.primaries();
+        await primaries.find(({ address }) => address.endsWith(`:${primary.port}`))?.call('ping');
         await nextIteration();
         assert.isEmpty(events);
     });
