@@ -7,6 +7,12 @@ const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
 /** Nothing renews the lock while the job is queued, so the TTL must cover that wait. */
 const MAX_QUEUE_TIME_MS = 60_000;
 
+/** Must be longer than the job, for which a duplicate waits, and than the TTL, for which a crashed job's retry waits. */
+const LOCK_TIMEOUT_MS = 600_000;
+
+/** Stands in for a table in your database. It has the owner of each completed job. */
+const completedJobs = new Set<string>();
+
 interface Job {
     readonly key: string;
     readonly owner: string;
@@ -19,15 +25,19 @@ async function handleRequest(lock: RedisLock, queue: Job[]): Promise<void> {
     console.log(lease === null ? 'API: an import is already in progress' : 'API: import queued');
 }
 
-async function processJob(lock: RedisLock, job: Job): Promise<void> {
-    // Each acquisition can be resumed only once, so a job that is delivered twice runs once.
-    const lease = await lock.resume(null, job.key, job.owner);
-    if (lease === null) {
-        console.log('Worker: job dropped, because its lock has expired or was already resumed');
-        return;
-    }
+async function processJob(lock: RedisLock, { key, owner }: Job, runImport: () => Promise<void>): Promise<void> {
+    // Each acquisition can be resumed only once, so a retry gets null just as a duplicate does. Only the record of
+    // completed jobs tells them apart.
+    const lease =
+        (await lock.resume(null, key, owner)) ?? (await lock.acquire(null, key, { timeout: LOCK_TIMEOUT_MS }));
     try {
-        console.log('Worker: importing');
+        if (completedJobs.has(owner)) {
+            console.log('Worker: job skipped, because it is complete');
+            return;
+        }
+        await runImport();
+        // Record the completion before the release, so that a waiting duplicate finds it.
+        completedJobs.add(owner);
     } finally {
         await lease.release();
     }
@@ -40,8 +50,16 @@ async function main(): Promise<void> {
     await handleRequest(api, queue);
     await handleRequest(api, queue);
 
-    // Most queues deliver at least once. This one delivers every job twice.
-    for (const job of [...queue, ...queue]) await processJob(worker, job);
+    let attempts = 0;
+    const runImport = async (): Promise<void> => {
+        if (++attempts === 1) throw new Error('The database is unavailable.');
+        console.log('Worker: imported');
+    };
+
+    // The first attempt fails, and the queue retries the job. It then delivers the job once more, as most queues can.
+    for (const job of [...queue, ...queue, ...queue]) {
+        await processJob(worker, job, runImport).catch(() => console.log('Worker: attempt failed'));
+    }
 
     await Promise.all([api.close(null), worker.close(null)]);
 }

@@ -46,4 +46,4 @@ export const database = {
     query: async (_sql: string, _values: unknown[]) => ({ rows: [{ balance: 100 }], rowCount: 1 }),
 };
 
-export const queue = { add: async (_job: Job) => {} };
+export const queue = { add: async (_name: string, _job: Job, _options: object) => {} };

@@ -1,17 +1,26 @@
 /** Runs the recipes for jobs as printed, as plain JavaScript. */
+import { randomUUID } from 'node:crypto';
 import { assert } from 'chai';
-import { isTransientError, RedisLock } from '../../src';
+import { RedisLock } from '../../src';
 import { ACQUIRE, TRANSFER } from '../../src/store/redis/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
-import { waitForWaiters } from '../support/lockState';
+import { isLocked, waitForWaiters } from '../support/lockState';
 import { RedisServer } from '../support/RedisServer';
 import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
 import { recipeWith, runRecipe } from './runRecipe';
 
 const CLOSED_PORT = 1;
+
+const failure = new Error('The work failed.');
+const fail = (): Promise<never> => Promise.reject(failure);
+
+/** Asserts that a recipe passes `failure` on to its caller, who can then retry. */
+async function assertFails(work: Promise<unknown>): Promise<void> {
+    assert.strictEqual(await work.catch((error: unknown) => error), failure);
+}
 
 suite('Job recipes', () => {
     let redis: RedisServer;
@@ -125,44 +134,95 @@ suite('Job recipes', () => {
     });
 
     suite('a queued job', () => {
-        const job = { key: 'import:42', owner: 'job-1' };
-        let retries: number;
+        const KEY = 'import:42';
+        let jobs: { key: string; owner: string }[];
+        let completedJobs: Set<string>;
 
-        setup(async () => {
-            retries = 0;
-            await lock.acquire(null, job.key, { owner: job.owner, ttl: 600_000, autoRenew: false });
-        });
+        const owner = (): string => jobs[0]?.owner ?? assert.fail('No job is queued.');
 
-        /** An outage ends when the recipe first sleeps, and the recipe's clock stands still, unless `scope` overrides that. */
-        function run(scope: object = {}): Promise<unknown> {
-            const sleep = (): void => {
-                retries++;
-                endOutage();
-            };
-            const application = { lock, context: null, job, importer: { run: () => runs++ } };
-            const imports = { isTransientError, sleep, Date: { now: () => 0 } };
-            return runRecipe(recipeWith('lock.resume('), { ...application, ...imports, ...scope });
+        function request(add = (_name: string, data: (typeof jobs)[number]): unknown => jobs.push(data)) {
+            const code = recipeWith('queue.add(').replace('autoRenew', 'ttl: 600000, autoRenew');
+            return runRecipe(code, { lock, context: null, randomUUID, queue: { add } });
         }
 
-        test('runs although the server rejects scripts for a moment', async () => {
-            proxy.rejectScripts('ERR internal error');
-            await run();
-            assert.deepEqual({ retries, runs }, { retries: 1, runs: 1 });
+        /** Delivers the first job to a stand-in for BullMQ's worker, and settles as that attempt does. */
+        function deliver(worker: RedisLock, run = (): unknown => runs++, record: object = completedJobs) {
+            class Worker {
+                readonly attempt: unknown;
+
+                constructor(_queue: string, processor: (job: object) => unknown) {
+                    this.attempt = processor({ data: jobs[0] });
+                }
+            }
+            const scope = { Worker, lock: worker, importer: { run }, completedJobs: record };
+            return runRecipe(`${recipeWith('lock.resume(')} return worker.attempt;`, scope);
+        }
+
+        setup(async () => {
+            [jobs, completedJobs] = [[], new Set()];
+            await request();
         });
 
-        test('that is delivered twice runs once, although the reply to resume is lost', async () => {
-            proxy.redirect(CLOSED_PORT);
-            proxy.resetOnReplyTo(TRANSFER.sha);
-            await run();
-            await run();
-            assert.isAbove(retries, 0);
+        test('keeps a second import out until it has run', async () => {
+            await request();
+            await deliver(lock, () => request());
+            assert.lengthOf(jobs, 1);
+            await request();
+            assert.lengthOf(jobs, 2);
+        });
+
+        test('leaves the key free if it cannot be queued', async () => {
+            await deliver(lock);
+            await assertFails(request(fail));
+            assert.isFalse(await isLocked(lock, KEY));
+        });
+
+        test('runs on its retry after a failed attempt, and not again after that', async () => {
+            await assertFails(deliver(lock, fail));
+            await deliver(lock);
+            assert.strictEqual(runs, 1);
+            await deliver(lock);
             assert.strictEqual(runs, 1);
         });
 
-        test('reports an outage that outlasts the retries', async () => {
-            startOutage();
-            let now = 0;
-            await assertRejects(run({ sleep: () => (now += 25_000), Date: { now: () => now } }), 'CONNECTION_FAILED');
+        test('runs once if a duplicate arrives before the completion is recorded', async () => {
+            let duplicate: Promise<unknown> | undefined;
+            const add = async (id: string): Promise<void> => {
+                duplicate = deliver(await openLock(redis.settings));
+                await waitForWaiters(lock, KEY, 1);
+                completedJobs.add(id);
+            };
+            await deliver(lock, undefined, { has: () => false, add });
+            await duplicate;
+            assert.strictEqual(runs, 1);
+        });
+
+        test('runs although its lock has expired in the queue', async () => {
+            await redis.client.del(KEY);
+            await deliver(lock);
+            assert.strictEqual(runs, 1);
+        });
+
+        test('runs once the lock of a crashed worker is gone', async () => {
+            await lock.resume(null, KEY, owner(), { autoRenew: false });
+            const retry = deliver(lock);
+            await waitForWaiters(lock, KEY, 1);
+            assert.strictEqual(runs, 0);
+            await lock.forceRelease(null, KEY, { owner: owner() });
+            await retry;
+            assert.strictEqual(runs, 1);
+        });
+
+        test('runs on another worker after the reply to resume was lost', async () => {
+            proxy.redirect(CLOSED_PORT);
+            proxy.resetOnReplyTo(TRANSFER.sha);
+            await assertRejects(deliver(lock), 'CONNECTION_FAILED');
+            const worker = await openLock(redis.settings);
+            const retry = deliver(worker);
+            await waitForWaiters(worker, KEY, 1);
+            await worker.forceRelease(null, KEY, { owner: owner() });
+            await retry;
+            assert.strictEqual(runs, 1);
         });
     });
 });

@@ -2,9 +2,10 @@ import { compileFunction } from 'node:vm';
 import { assert } from 'chai';
 import { blocksOf } from './pages';
 
-/** Returns the `js` recipe that contains a text, without its imports and `export` keywords. */
+/** Returns the recipe that contains a text, without its imports and `export` keywords. It must have no types. */
 export function recipeWith(text: string): string {
-    const recipe = blocksOf('docs/recipes.md', 'js').find((block) => block.includes(text)) ?? assert.fail(text);
+    const blocks = ['js', 'ts'].flatMap((language) => blocksOf('docs/recipes.md', language));
+    const recipe = blocks.find((block) => block.includes(text)) ?? assert.fail(text);
     return recipe.replaceAll(/^(import .*|export )/gm, '');
 }
 

@@ -56,12 +56,13 @@ suite('Short examples', () => {
         ]);
     });
 
-    test('resume-in-worker runs a job once although it is delivered twice', async () => {
+    test('resume-in-worker completes a job on its retry, and skips its duplicate', async () => {
         assert.deepEqual(await outputOf('resume-in-worker'), [
             'API: import queued',
             'API: an import is already in progress',
-            'Worker: importing',
-            'Worker: job dropped, because its lock has expired or was already resumed',
+            'Worker: attempt failed',
+            'Worker: imported',
+            'Worker: job skipped, because it is complete',
         ]);
     });
 
