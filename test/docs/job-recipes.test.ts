@@ -59,10 +59,10 @@ suite('Job recipes', () => {
 
         setup(() => (skips = 0));
 
-        function run(host: RedisLock, timeout?: number): Promise<unknown> {
+        function run(host: RedisLock, timeout?: number, send = (): unknown => runs++): Promise<unknown> {
             const recipe = recipeWith(KEY);
             const code = timeout === undefined ? recipe : recipe.replace(/timeout: \d+/, `timeout: ${timeout}`);
-            const scope = { reports: { send: () => runs++ }, console: { log: () => skips++ } };
+            const scope = { reports: { send }, console: { log: () => skips++ } };
             return runRecipe(code, { ...scope, lock: host, context: null });
         }
 
@@ -112,6 +112,12 @@ suite('Job recipes', () => {
             assert.strictEqual(runs, 2);
         });
 
+        test('is skipped by a second call after it has failed, as the recipe warns', async () => {
+            await assertFails(run(lock, 0, fail));
+            await run(lock, 0);
+            assert.deepEqual({ runs, skips }, { runs: 0, skips: 1 });
+        });
+
         test('is refused with a grace period below its minHoldTime, as the recipe warns', async () => {
             const settings = { ...redis.settings, 'options.ttl': 2000, 'options.grace_period': 2000 };
             await assertRejects(run(await openLock(settings)), 'BAD_ARGUMENT');
@@ -131,6 +137,15 @@ suite('Job recipes', () => {
             await lock.close(null);
             await assertRejects(run(lock, Infinity), 'CLOSED');
         });
+    });
+
+    test('a reminder is sent by the retry of a failed attempt, and not again after that', async () => {
+        const remind = (sendReminder: () => unknown): Promise<unknown> =>
+            runRecipe(recipeWith('sendReminder'), { lock, context: null, mailer: { sendReminder } });
+        await assertFails(remind(fail));
+        await remind(() => runs++);
+        await remind(() => runs++);
+        assert.strictEqual(runs, 1);
     });
 
     suite('a queued job', () => {
