@@ -96,12 +96,17 @@ function statusOf(error: unknown): number {
     return isTransientError(error) ? 503 : 500;
 }
 
+/** The requests that are still working. The server does not wait for a request whose client has left. */
+const runningRequests = new Set<Promise<void>>();
+
 const server = createServer((request, response) => {
     // During shutdown, each response closes its connection. A busy keep-alive connection would keep the server open.
     const respond = (status: number): void =>
         void response.writeHead(status, server.listening ? {} : { connection: 'close' }).end();
-    if (request.url === '/metrics') prometheus.getMetricsRequestHandler(request, response);
-    else void route(request, response).catch(statusOf).then(respond);
+    if (request.url === '/metrics') return prometheus.getMetricsRequestHandler(request, response);
+    const running = route(request, response).catch(statusOf).then(respond);
+    runningRequests.add(running);
+    void running.finally(() => runningRequests.delete(running));
 });
 
 async function main(): Promise<void> {
@@ -115,6 +120,8 @@ async function main(): Promise<void> {
     await terminated;
     shutdown.abort();
     await Promise.all([once(server.close(), 'close'), reports, election.resign()]);
+    // The server has closed, so no further request can start.
+    await Promise.allSettled(runningRequests);
     await lock.close(null);
 }
 

@@ -1,56 +1,75 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { request } from 'node:http';
 import { join } from 'node:path';
 import { assert } from 'chai';
 import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 
+/** Starts the service on a server of its own, and waits until it listens. */
+async function startService(...nodeOptions: readonly string[]) {
+    const redis = await RedisServer.start();
+    const env = {
+        ...process.env,
+        REDIS_URI: `redis://${redis.host}:${redis.port}`,
+        HOST: '127.0.0.1',
+        PORT: '0',
+        REPORT_INTERVAL_MS: '600',
+        NODE_V8_COVERAGE: '',
+    };
+    const script = join(__dirname, '../../examples/observable-service.js');
+    const service = spawn(process.execPath, [...nodeOptions, script], { env });
+    afterTest(() => service.kill('SIGKILL'));
+    let output = '';
+    for (const stream of [service.stdout, service.stderr]) stream.on('data', (chunk) => (output += String(chunk)));
+    const port = (): string | undefined => /Listening on port (\d+)\n/.exec(output)?.[1];
+    await waitFor(port, undefined, 60_000);
+    return { redis, service, url: `http://127.0.0.1:${port()}`, output: () => output };
+}
+
 suite('The observable service', () => {
     test('transfers, reports and leads, stays live but not ready in an outage, and exits on SIGTERM', async () => {
-        const redis = await RedisServer.start();
-        const env = {
-            ...process.env,
-            REDIS_URI: `redis://${redis.host}:${redis.port}`,
-            HOST: '127.0.0.1',
-            PORT: '0',
-            REPORT_INTERVAL_MS: '600',
-            NODE_V8_COVERAGE: '',
-        };
-        const service = spawn(process.execPath, [join(__dirname, '../../examples/observable-service.js')], { env });
-        afterTest(() => service.kill('SIGKILL'));
-        let output = '';
-        for (const stream of [service.stdout, service.stderr]) stream.on('data', (chunk) => (output += String(chunk)));
-        const port = (): string | undefined => /Listening on port (\d+)\n/.exec(output)?.[1];
-        await waitFor(port, undefined, 60_000);
-        const send = (path: string, method = 'GET'): Promise<Response> =>
-            fetch(`http://127.0.0.1:${port()}${path}`, { method });
+        const { redis, service, url, output } = await startService();
+        const send = (path: string, method = 'GET'): Promise<Response> => fetch(url + path, { method });
         const metric = async (name: string): Promise<string | undefined> =>
             new RegExp(`^redis_lock_${name}(?:\\{.*\\})? (.+)$`, 'm').exec(await (await send('/metrics')).text())?.[1];
 
         assert.strictEqual((await send('/ready')).status, 200);
         assert.strictEqual((await send('/transfers/7/9', 'POST')).status, 200);
-        await waitFor(() => output.includes("name: 'redis_lock.critical_section'"));
+        await waitFor(() => output().includes("name: 'redis_lock.critical_section'"));
         assert.match(
             await (await send('/metrics')).text(),
             /^redis_lock_hold_duration_count\{lock_kind="account".* 1$/m,
         );
         for (const line of ['Transferred from account 7 to account 9', 'Sent the report', 'Delivering the outbox']) {
-            await waitFor(() => output.includes(line));
+            await waitFor(() => output().includes(line));
         }
 
         await redis.kill();
         await waitFor(() => metric('client_disconnected'), '1');
-        await waitFor(() => output.includes('Lost the connection to Redis'));
+        await waitFor(() => output().includes('Lost the connection to Redis'));
         const refused = await Promise.all([send('/ready'), send('/transfers/7/9', 'POST')]);
         assert.deepEqual(
             refused.map(({ status }) => status),
             [503, 503],
         );
-        await waitFor(() => output.includes('The report was missed'));
+        await waitFor(() => output().includes('The report was missed'));
         assert.strictEqual((await send('/live')).status, 200);
 
         service.kill('SIGTERM');
         assert.deepEqual(await once(service, 'exit'), [0, null]);
+    });
+
+    test('finishes a transfer whose client has left before it closes the lock client', async () => {
+        const { redis, service, url, output } = await startService('--require', join(__dirname, 'delayTransfer.js'));
+        const client = request(`${url}/transfers/7/9`, { method: 'POST', agent: false });
+        client.on('error', () => undefined).end();
+        await waitFor(() => output().includes('Transferring'));
+        client.destroy();
+        service.kill('SIGTERM');
+        assert.deepEqual(await once(service, 'close'), [0, null]);
+        assert.include(output(), 'Transferred from account 7 to account 9');
+        assert.strictEqual(await redis.client.exists('account:7', 'account:9'), 0);
     });
 });
