@@ -8,6 +8,7 @@ import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
 import { ConsumerProject } from './ConsumerProject';
 import * as fixtures from './fixtures';
+import { FRAMEWORKS } from './frameworks';
 import { blocksOf, PAGES, proseOf, read, ROOT } from './pages';
 
 /** Catches files that are packed by mistake. It is not a budget for code or documentation. */
@@ -68,24 +69,6 @@ void lockProvider.useFactory().then((lock) => {
 });
 `;
 
-/** Stands in for pip-services4-http-node. As there, `close` does not wait for requests in flight. */
-const HTTP_PACKAGE = {
-    'package.json': '{ "main": "index.js" }',
-    'index.js': `exports.HttpEndpoint = class {
-        #server = null;
-        getServer() { return this.#server && { server: this.#server }; }
-        isOpen() { return this.#server !== null; }
-        async open() { this.#server ??= require('node:http').createServer(); }
-        async close() { this.#server?.close(); this.#server = null; }
-    };`,
-    'index.d.ts': `export declare class HttpEndpoint {
-        getServer(): { server: import('node:http').Server };
-        isOpen(): boolean;
-        open(context: unknown): Promise<void>;
-        close(context: unknown): Promise<void>;
-    }`,
-};
-
 /** Closes the toolkit's endpoint, twice, and then the lock client, as a container would. */
 const RUN_HTTP_ENDPOINT_UNDER_LOAD = `
 import { Descriptor } from 'pip-services4-components-node';
@@ -105,6 +88,63 @@ void lockProvider.useFactory().then(async (lock) => {
     closeOnSignal({ close } as ProcessContainer);
     await signalUnderLoad(endpoint.getServer().server, lock);
 });
+`;
+
+/** The import of the `sleep` that stands in for a file's work. */
+const SLEEP_IMPORT = "import { setTimeout as sleep } from 'node:timers/promises';";
+
+const INTERRUPT_CONTROLLER = `
+import { HttpEndpoint } from 'pip-services4-http-node';
+import { observeShutdown, sendRequest } from './interruptedWork.js';
+import { RunningWork } from './RunningWork.js';
+
+observeShutdown(RunningWork);
+const { open } = HttpEndpoint.prototype;
+HttpEndpoint.prototype.open = async function (context) {
+    await open.call(this, context);
+    await sendRequest(this.getServer().server);
+};
+void import('./orders.js');
+`;
+
+/** Calls the hooks in the order of NestJS, whose scheduler still fires during `onModuleDestroy`. */
+const INTERRUPT_SCHEDULED_JOB = `
+import { lockProvider } from './AppLock.js';
+import { observeShutdown } from './interruptedWork.js';
+import { ReportJob } from './ReportJob.js';
+import { RunningWork } from './RunningWork.js';
+
+observeShutdown(RunningWork);
+void lockProvider.useFactory().then((lock) => {
+    const job = new ReportJob(lock);
+    const fire = () => job.sendReport().catch((error: Error) => console.log(error.message));
+    process.once('SIGTERM', async () => {
+        const destroyed = job.onModuleDestroy();
+        void fire();
+        await destroyed;
+        await lock.onApplicationShutdown();
+    });
+    return fire();
+});
+`;
+
+/** Precedes the Express recipe, which imports `RunningWork`. */
+const INTERRUPT_ROUTE = `
+import { createServer } from 'node:http';
+import { lockProvider } from './AppLock.js';
+import { observeShutdown, sendRequest, sleep } from './interruptedWork.js';
+
+observeShutdown(RunningWork);
+const lock = await lockProvider.useFactory();
+const payments = { refund: () => sleep().then(() => console.log('Refunded')) };
+const server = createServer();
+const app = {
+    post: (_path, handler) => server.on('request', (_, response) => handler({ params: { id: 42 } }, response)),
+    listen() {
+        void sendRequest(server);
+        return server;
+    },
+};
 `;
 
 const REPORT_OPTIONAL_MODULES = `
@@ -150,13 +190,15 @@ suite('Packed package', () => {
         const write = (name: string, [text = '']: readonly string[]): void =>
             project.write(name, text.replaceAll('localhost', server.host).replaceAll('6379', String(server.port)));
 
-        const [config = '', configWithDiscovery = ''] = blocksOf('docs/toolkit.md', 'yaml');
+        const [config = '', configWithDiscovery = '', configWithHttp = ''] = blocksOf('docs/toolkit.md', 'yaml');
         write('config/config.yml', [config]);
         write('config/discovery.yml', [configWithDiscovery]);
+        write('config/orders.yml', [configWithHttp]);
         write('introduction.mjs', blocksOf('README.md', 'js'));
         for (const block of BLOCKS) {
             const [, name] = FILE_HEADER.exec(block) ?? [];
-            if (name !== undefined) write(name, [SERVICES.includes(name) ? block + RUN_SERVICE : block]);
+            const code = block.replace(SLEEP_IMPORT, "import { sleep } from './interruptedWork.js';");
+            if (name !== undefined) write(name, [SERVICES.includes(name) ? code + RUN_SERVICE : code]);
         }
         for (const [index, snippet] of SNIPPETS.entries()) write(`snippet${index}.ts`, [snippetToModule(snippet)]);
         project.write('fixtures.ts', read('test/docs/fixtures.ts'));
@@ -165,8 +207,16 @@ suite('Packed package', () => {
         project.write('keepAliveLoad.ts', read('test/docs/keepAliveLoad.ts'));
         project.write('loadHttpServer.ts', RUN_HTTP_SERVER_UNDER_LOAD);
         project.write('loadHttpEndpoint.ts', RUN_HTTP_ENDPOINT_UNDER_LOAD);
-        for (const [name, text] of Object.entries(HTTP_PACKAGE))
-            project.write(`node_modules/pip-services4-http-node/${name}`, text);
+        project.write('interruptedWork.ts', read('test/docs/interruptedWork.ts'));
+        project.write('interruptController.ts', INTERRUPT_CONTROLLER);
+        project.write('interruptScheduledJob.ts', INTERRUPT_SCHEDULED_JOB);
+        const express = blocksOf('docs/recipes.md', 'js').find((block) => block.includes('app.listen(3000)'));
+        project.write('out/interruptRoute.mjs', `${INTERRUPT_ROUTE}${express}`);
+        for (const [name, { code, types }] of Object.entries(FRAMEWORKS)) {
+            project.write(`node_modules/${name}/package.json`, '{ "main": "index.js" }');
+            project.write(`node_modules/${name}/index.js`, code);
+            project.write(`node_modules/${name}/index.d.ts`, types);
+        }
     });
 
     suiteTeardown(async () => {
@@ -251,6 +301,29 @@ suite('Packed package', () => {
 
             test('the HTTP shutdown recipe closes the lock client even if a response never ends', () => {
                 assert.strictEqual(project.node('out/runHttpServer.js'), 'isOpen: false\n');
+            });
+
+            // The shutdown does not depend on the toolchain, so it is tested with only one.
+            if (type === 'commonjs') return;
+
+            test("the toolkit page's controller finishes the work of a client that has left before it exits", async () => {
+                const output = project.node('out/interruptController.js', '--config', 'config/orders.yml');
+                assert.include(output, 'Shipped order 42\nClosing the lock\n');
+                assert.deepEqual(await server.client.keys('*'), []);
+            });
+
+            test('the Express recipe finishes the work of a client that has left before it closes the lock', () => {
+                assert.strictEqual(project.node('out/interruptRoute.mjs'), 'Refunded\nClosing the lock\n');
+            });
+
+            test('the NestJS recipe finishes a scheduled job before it closes the lock, and starts no other', () => {
+                const output = project.node('out/interruptScheduledJob.js');
+                assert.strictEqual(output, 'The service is shutting down.\nSent the report\nClosing the lock\n');
+            });
+
+            test('the NestJS recipe closes the lock although the job that it waits for fails', () => {
+                const lines = project.node('out/interruptScheduledJob.js', '--fail').split('\n');
+                assert.includeMembers(lines, ['The work failed.', 'Closing the lock']);
             });
         });
     }

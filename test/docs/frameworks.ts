@@ -1,0 +1,66 @@
+/** Stand-ins for the frameworks that the documentation's files import, which are too heavy to install for a test. */
+
+interface StandIn {
+    readonly code: string;
+    readonly types: string;
+}
+
+export const FRAMEWORKS: Readonly<Record<string, StandIn>> = {
+    // As in the real package, `close` does not wait for requests in flight, and each request gets a new context without
+    // a trace id. The test makes the server listen. Every request runs the service's command for order 42.
+    'pip-services4-http-node': {
+        code: `
+            const { Context, Descriptor } = require('pip-services4-components-node');
+            exports.HttpEndpoint = class {
+                #server = null;
+                getServer() { return this.#server && { server: this.#server }; }
+                isOpen() { return this.#server !== null; }
+                async open() { this.#server ??= require('node:http').createServer(); }
+                async close() { this.#server?.close(); this.#server = null; }
+            };
+            exports.CommandableHttpController = class {
+                _dependencyResolver = { put: (name, locator) => (this[name] = locator) };
+                setReferences(references) { this.references = references; }
+                async open() {
+                    const endpoint = this.references.getOneRequired(new Descriptor('*', 'endpoint', 'http', '*', '1.0'));
+                    const { command } = this.references.getOneRequired(this.service).getCommandSet();
+                    endpoint.getServer().server.on('request', (_, response) => {
+                        command.action(new Context(), { getAsString: () => '42' }).then(() => response.end());
+                    });
+                }
+            };`,
+        types: `
+            export declare class HttpEndpoint {
+                getServer(): { server: import('node:http').Server };
+                isOpen(): boolean;
+                open(context: unknown): Promise<void>;
+                close(context: unknown): Promise<void>;
+            }
+            export declare class CommandableHttpController {
+                protected _dependencyResolver: { put(name: string, locator: unknown): void };
+                constructor(baseRoute: string);
+            }`,
+    },
+    'pip-services4-rpc-node': {
+        code: `
+            exports.Command = class { constructor(_name, _schema, action) { this.action = action; } };
+            exports.CommandSet = class { addCommand(command) { this.command = command; } };`,
+        types: `
+            import type { IContext } from 'pip-services4-components-node';
+            type Action = (context: IContext, args: { getAsString(key: string): string }) => Promise<unknown>;
+            export declare class Command { constructor(name: string, schema: object, action: Action); }
+            export declare class CommandSet { addCommand(command: Command): void; }`,
+    },
+    'pip-services4-data-node': {
+        code: 'exports.ObjectSchema = class { withRequiredProperty() { return this; } };',
+        types: 'export declare class ObjectSchema { withRequiredProperty(name: string): ObjectSchema; }',
+    },
+    '@nestjs/common': {
+        code: 'exports.Injectable = () => () => {};',
+        types: 'export declare function Injectable(): (...args: unknown[]) => void;',
+    },
+    '@nestjs/schedule': {
+        code: 'exports.Cron = () => () => {};',
+        types: 'export declare function Cron(time: string): (...args: unknown[]) => void;',
+    },
+};

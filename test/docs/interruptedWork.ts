@@ -1,0 +1,47 @@
+/** Work during which the process gets SIGTERM. package.test.ts copies this file next to the recipes. */
+import { once } from 'node:events';
+import { request } from 'node:http';
+import type { ClientRequest, Server } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { setImmediate } from 'node:timers/promises';
+import { RedisLock } from 'pip-services4-redis-lock-node';
+
+interface Closable {
+    close(...args: never[]): Promise<void>;
+}
+
+let client: ClientRequest | undefined;
+let shutdownWaits: Promise<void>;
+
+/** Calls `listener` whenever an instance of a class starts to close. */
+function onClose(prototype: Closable, listener: () => void): void {
+    const close = Reflect.get(prototype, 'close');
+    prototype.close = function (...args) {
+        listener();
+        return close.apply(this, args);
+    };
+}
+
+/** Takes the recipe's `RunningWork` class. From now on, a lock client prints a line when it starts to close. */
+export function observeShutdown(runningWork: { readonly prototype: Closable }): void {
+    shutdownWaits = new Promise((resolve) => onClose(runningWork.prototype, resolve));
+    onClose(RedisLock.prototype, () => console.log('Closing the lock'));
+}
+
+/** Starts a server, and sends it a request whose client leaves as soon as the work has begun. */
+export async function sendRequest(server: Server): Promise<void> {
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const { port } = server.address() as AddressInfo;
+    client = request({ host: '127.0.0.1', port, method: 'POST', agent: false });
+    client.on('error', () => undefined).end();
+}
+
+/** Replaces the `sleep` that stands in for a recipe's work. It ends only after the shutdown has begun to wait for it. */
+export async function sleep(_duration?: number, _value?: undefined, options?: { signal: AbortSignal }): Promise<void> {
+    client?.destroy();
+    process.kill(process.pid, 'SIGTERM');
+    await shutdownWaits;
+    await setImmediate();
+    options?.signal.throwIfAborted();
+    if (process.argv.includes('--fail')) throw new Error('The work failed.');
+}
