@@ -4,7 +4,7 @@ on:
     push:
         branches: [main]
     pull_request:
-    # A new release of ioredis, the toolkit or a server can break an unchanged package.
+    # A new release of the toolkit or a server can break an unchanged package, and one of ioredis can break an update.
     schedule:
         - cron: '17 4 * * 1'
 
@@ -65,13 +65,10 @@ jobs:
                   "$REDIS_SERVER" --version
                   npm run test:protocol
 
+    # Users get the pinned version. This job shows early whether the next update of ioredis will need work.
     ioredis:
         runs-on: ubuntu-latest
         timeout-minutes: 20
-        strategy:
-            fail-fast: false
-            matrix:
-                version: [oldest, newest]
         steps:
             - uses: actions/checkout@v5
             - uses: actions/setup-node@v5
@@ -79,13 +76,8 @@ jobs:
                   node-version: '24'
                   cache: npm
             - run: npm ci
-            # As for a user, the package is compiled against the version in the lockfile, and runs on another.
+            - run: npm install --no-save ioredis@latest
             - run: npm run build
-            - if: matrix.version == 'oldest'
-              run: npm install --no-save "ioredis@$(node -p "require('./package.json').dependencies.ioredis.match(/[\d.]+/)[0]")"
-            - if: matrix.version == 'newest'
-              run: npm update --no-save ioredis
-            - run: npm ls ioredis
             - run: npm run test:compiled
 
     toolkit:

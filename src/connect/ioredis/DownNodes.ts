@@ -1,3 +1,4 @@
+import type { ClusterNode } from 'ioredis';
 import { outsideCallerContext } from '../../util/asyncContext';
 import { monotonicNow } from '../../util/time';
 import { isClusterDownReply, isReplyError } from '../failures';
@@ -35,19 +36,19 @@ interface NodeRecord {
 export class DownNodes {
     readonly #cluster: ClusterClient;
     readonly #records = new WeakMap<NodeClient, NodeRecord>();
-    readonly #seeds: ClusterClient['startupNodes'];
+    readonly #seeds: ClusterNode[];
     /** The nodes that the last refresh may have skipped, from its failure until the client is connected again. */
-    #skippedNodes: ClusterClient['startupNodes'] = [];
+    #skippedNodes: ClusterNode[] = [];
     #isClusterInfoDenied = false;
     #nextRefreshAt = -Infinity;
 
     constructor(cluster: ClusterClient) {
         this.#cluster = cluster;
-        this.#seeds = cluster.startupNodes;
+        this.#seeds = cluster['startupNodes'] as ClusterNode[];
         cluster.on('connecting', () => this.#alternateSeeds());
         cluster.on('ready', () => {
             this.#skippedNodes = [];
-            cluster.startupNodes = this.#seeds;
+            cluster['startupNodes'] = this.#seeds;
         });
     }
 
@@ -124,9 +125,9 @@ export class DownNodes {
      */
     #alternateSeeds(): void {
         const cluster = this.#cluster;
-        const usesSeeds = cluster.startupNodes === this.#seeds;
+        const usesSeeds = cluster['startupNodes'] === this.#seeds;
         cluster.options.enableReadyCheck = !usesSeeds && !this.#isClusterInfoDenied;
-        cluster.startupNodes = usesSeeds && this.#skippedNodes.length > 0 ? this.#skippedNodes : this.#seeds;
+        cluster['startupNodes'] = usesSeeds && this.#skippedNodes.length > 0 ? this.#skippedNodes : this.#seeds;
     }
 
     /**

@@ -180,6 +180,17 @@ suite('Connections', () => {
             assert.isTrue(await lease.release());
         });
 
+        test('the overrides of a subclass do not apply', async () => {
+            class Subclass extends Redis {
+                override duplicate(): never {
+                    assert.fail('duplicate was called');
+                }
+            }
+            const lock = await openLock({}, new Subclass(redis.port, { lazyConnect: true }));
+            const { holderId } = await lock.acquire(null, 'key');
+            assert.strictEqual(await redis.client.get('key'), holderId);
+        });
+
         test('configured connections win over a referenced client', async () => {
             const client = new Redis(redis.port, { db: 3, lazyConnect: true });
             const lock = await openWithReferences(redis.settings, CLIENT, client);

@@ -54,81 +54,45 @@ function open({ RedisLock }: typeof Package, settings: Settings, client?: Packag
 suite('An update of ioredis', () => {
     const SENTINEL = { 'options.topology': 'sentinel', 'options.sentinel_name': 'locks' };
     let redis: RedisServer;
-    let clusterNode: RedisServer;
 
     suiteSetup(async () => {
         redis = await RedisServer.startForSuite();
-        clusterNode = await RedisServer.startForSuite([], 'cluster-enabled yes\ncluster-announce-ip 127.0.0.1');
-        await clusterNode.client.cluster('ADDSLOTS', ...Array.from({ length: 16_384 }, (_, slot) => slot));
     });
-    suiteTeardown(() => Promise.all([redis.stop(), clusterNode.stop()]));
+    suiteTeardown(() => redis.stop());
 
-    const OPENERS = {
-        'a standalone server': (modules) => open(modules, redis.settings),
-        'a Sentinel': (modules) => open(modules, { ...redis.settings, ...SENTINEL }),
-        'a Cluster': (modules) => open(modules, { ...clusterNode.settings, 'options.topology': 'cluster' }),
-        'a client': async (modules) => {
-            const client = new modules.Redis(redis.port);
-            afterTest(() => client.disconnect());
+    const CLIENTS = {
+        'a client': async ({ Redis }) => {
+            const client = new Redis(redis.port);
             await client.select(5);
-            await open(modules, {}, client);
+            return client;
         },
-        'a client that is connecting': (modules) => {
-            const client = new modules.Redis(redis.port);
-            afterTest(() => client.disconnect());
-            return open(modules, {}, client);
-        },
-        'a client that has quit': async (modules) => {
-            const client = new modules.Redis(redis.port);
+        'a client that is connecting': async ({ Redis }) => new Redis(redis.port),
+        'a client that has quit': async ({ Redis }) => {
+            const client = new Redis(redis.port);
             await Promise.all([client.select(5), client.quit(), once(client, 'end')]);
-            await open(modules, {}, client);
+            return client;
         },
-        'a Cluster client': (modules) =>
-            open(modules, {}, new modules.Cluster([clusterNode.port], { lazyConnect: true })),
-    } satisfies Record<string, (modules: ReturnType<typeof loadEdited>) => Promise<void>>;
+        'a Cluster client': async ({ Cluster }) => new Cluster([redis.port], { lazyConnect: true }),
+    } satisfies Record<string, (modules: typeof Ioredis) => Promise<Ioredis.Redis | Ioredis.Cluster>>;
 
-    for (const [copy, member, target] of [
-        ['ioredis', 'stream', 'a standalone server'],
-        ['ioredis', 'stream', 'a Cluster'],
-        ['ioredis', 'commandQueue', 'a standalone server'],
-        ['ioredis', 'commandQueue', 'a Cluster'],
-        ['ioredis', 'slots', 'a Cluster'],
-        ['ioredis', 'connectToSentinel', 'a Sentinel'],
-        ['ioredis', 'resolve', 'a Sentinel'],
-        ['ioredis', 'condition', 'a client that is connecting'],
-        ['ioredis', 'condition', 'a client that has quit'],
-        ['ioredis5', 'condition', 'a client'],
-        ['ioredis5', 'stream', 'a client'],
-        ['ioredis5', 'startupNodes', 'a Cluster client'],
+    for (const [member, target, missing] of [
+        ['condition', 'a client', 'selected database'],
+        ['condition', 'a client that is connecting', 'selected database'],
+        ['condition', 'a client that has quit', 'selected database'],
+        ['startupNodes', 'a Cluster client', 'startup nodes'],
     ] as const) {
-        test(`open with ${target} fails and names the version if ${copy} renames ${member}`, async () => {
-            // `resolve` is also the name of a callback and of methods of other classes.
-            const name = member === 'resolve' ? 'resolve(?=\\(endpoint)' : `${member}\\b`;
-            const modules = loadEdited(copy, new RegExp(`(?<!["'/])\\b${name}`, 'g'), 'renamed');
-            const { version } = require(`${copy}/package.json`) as { version: string };
-            const { message } = await assertRejects(OPENERS[target](modules), 'BAD_OPTION');
-            assert.include(message, `ioredis ${version} is not supported`);
-            assert.include(message, `"${member}"`);
+        test(`open rejects ${target} if the application's ioredis renames ${member}`, async () => {
+            const modules = loadEdited('ioredis5', new RegExp(`\\b${member}\\b`, 'g'), 'renamed');
+            const client = await CLIENTS[target](modules);
+            afterTest(() => client.disconnect());
+            assert.include((await assertRejects(open(modules, {}, client), 'BAD_OPTION')).message, missing);
         });
     }
 
-    test('a member that only other topologies need may be missing', async () => {
-        const modules = loadEdited('ioredis', /\b(connectToSentinel|startupNodes|condition)\b/g, '$1Renamed');
-        await OPENERS['a standalone server'](modules);
+    test("the lock works whatever else the application's ioredis changes", async () => {
+        const modules = loadEdited('ioredis5', /\b(commandQueue|sendCommand)\b/g, '$1Renamed');
+        await open(modules, {}, new modules.Redis(redis.port, { lazyConnect: true }));
     });
-
-    for (const [member, pattern] of [
-        ['args', /(?<=\.)args\b(?<!\.\.\.args)/g],
-        ['sendCommand', /\bsendCommand\b/g],
-    ] as const) {
-        test(`the lock still works if ioredis renames ${member}, which only makes requests faster`, async () => {
-            const lock = new (loadEdited('ioredis', pattern, 'renamed').RedisLock)();
-            lock.configure(toConfig(redis.settings));
-            afterTest(() => lock.close(null));
-            await lock.open(null);
-            assert.strictEqual(await lock.withLock(null, member, () => redis.client.exists(member)), 1);
-        });
-    }
 
     test('a Sentinel is reached through TLS even if ioredis no longer calls connectToSentinel', async () => {
         const TLS_HANDSHAKE_RECORD = 0x16;

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { createConnection, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { assert } from 'chai';
+import { Redis } from 'ioredis';
 import { Redis as Redis5 } from 'ioredis5';
 import type { RedisConnection } from '../../../src/connect/RedisConnection';
 import { assertRejects } from '../../support/assertRejects';
@@ -33,8 +34,8 @@ suite('Abandoned requests', () => {
         await assertAbandonedRequestIsDiscarded(connection, redis, () => connection.close());
     });
 
-    test('close fails a request that waits for an ioredis 5 client to reconnect', async () => {
-        const original = new Redis5({ port: redis.port, lazyConnect: true });
+    test('close fails a request that waits for the client to reconnect', async () => {
+        const original = new Redis({ port: redis.port, lazyConnect: true });
         const clients = recordClients(original);
         const { connection } = await openConnection({}, original);
         const client = clients[0] ?? assert.fail();
