@@ -10,6 +10,8 @@ export interface Deployment {
     readonly settings: Settings;
     /** The servers that hold data. Only these are subjected to faults. */
     readonly nodes: readonly RedisNode[];
+    /** The servers that can hold a key. Omitted if all of them can. */
+    nodesOf?(key: string): readonly RedisNode[];
     readonly sentinels?: readonly RedisNode[];
     /** Present if a replica can take over. */
     readonly replication?: Replication;

@@ -1,7 +1,9 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { clock } from '../support/clock';
 import { RedisServer } from '../support/RedisServer';
 import type { TcpProxy } from '../support/TcpProxy';
+import type { ServerEvent } from './losses';
 import type { Network } from './Network';
 
 /** With the AOF, a server writes every change before it replies, so its data survives SIGKILL. */
@@ -11,8 +13,14 @@ const DATA_CONFIG = `
     repl-diskless-sync-delay 0
     repl-ping-replica-period 1`;
 
+/** Redis and Valkey log the same. */
+const PROMOTION_LOG_LINE = /Setting secondary replication ID/;
+const SYNCHRONIZATION_LOG_LINE = /sync: Finished with success|Successful partial resynchronization/;
+
 /** A Redis server or Sentinel on its own host of the {@link Network}. */
 export class RedisNode {
+    readonly events: ServerEvent[] = [];
+
     private constructor(
         readonly server: RedisServer,
         /** The source address of its outgoing connections. */
@@ -20,7 +28,12 @@ export class RedisNode {
         /** Its public port, which it announces to clients and to other servers. */
         readonly proxy: TcpProxy,
         readonly directory: string,
-    ) {}
+    ) {
+        server.onLogLine = (line) => {
+            if (PROMOTION_LOG_LINE.test(line)) this.record('promoted', timeOfLogLine(line));
+            if (SYNCHRONIZATION_LOG_LINE.test(line)) this.record('synchronized', timeOfLogLine(line));
+        };
+    }
 
     /** @param configure returns additional configuration, given the public port */
     static async start(
@@ -43,8 +56,13 @@ export class RedisNode {
         return new RedisNode(server, address, proxy, directory);
     }
 
+    record(type: ServerEvent['type'], time = clock()): void {
+        this.events.push({ port: this.server.port, type, time });
+    }
+
     /** Deletes the data files of the stopped server. A Cluster node keeps its identity. */
     deleteData(): void {
+        this.record('emptied');
         for (const name of ['appendonlydir', 'dump.rdb']) {
             rmSync(join(this.directory, name), { recursive: true, force: true });
         }
@@ -71,4 +89,10 @@ export class RedisNode {
     async dropConnections(type: 'normal' | 'pubsub'): Promise<void> {
         await this.server.client.call('client', 'kill', 'type', type);
     }
+}
+
+/** Converts the line's timestamp to `clock()`. On a busy machine, this process can read the line much later. */
+export function timeOfLogLine(line: string): number {
+    const [, day, month, year, time] = line.split(' ');
+    return clock() - (Date.now() - Date.parse(`${day} ${month} ${year} ${time}`));
 }

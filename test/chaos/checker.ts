@@ -1,5 +1,7 @@
 import { POLL_INTERVAL_MS, RESERVATION_TTL_MS } from '../../src/store/LockStore';
 import type { History, Operation } from './history';
+import { findLosses } from './losses';
+import type { Loss, ServerEvent } from './losses';
 import { ROUND_MS } from './monitors';
 import { clip, gaps, intersects, totalMs } from './periods';
 import type { Period } from './periods';
@@ -10,22 +12,23 @@ type Grant = Operation & Required<Pick<Operation, 'hold'>>;
 export interface CheckedFault extends Period {
     /** It can leave locks that nobody releases, or start a grace period. Either blocks keys for one more TTL. */
     readonly canStrandLocks: boolean;
-    /** It can lose a lock that is not renewed, such as that of a queued job. */
-    readonly canDropJobs: boolean;
-    /** The configuration does not claim to survive it, so the overlaps that follow it are not violations. */
-    readonly isUnsafe: boolean;
 }
 
 export interface CheckOptions {
     /** The longest TTL of the workload, and the grace period. */
     readonly ttlMs: number;
+    /** Whether the clients use `options.grace_period` and `options.replicas`. */
+    readonly isProtected: boolean;
     readonly faults: readonly CheckedFault[];
+    /** What has happened to the servers that can hold the key. */
+    serverEventsOf(key: string): readonly ServerEvent[];
 }
 
 /** Two conflicting holders of one key. */
 export interface Overlap {
-    readonly startedAt: number;
     readonly durationMs: number;
+    /** Why the guarantee does not cover it. Undefined if it is a violation. */
+    readonly reason: string | undefined;
 }
 
 export interface Report {
@@ -52,8 +55,6 @@ const RECOVERY_MS = RESERVATION_TTL_MS + POLL_INTERVAL_MS;
 const DISRUPTIVE_STALL_MS = RESERVATION_TTL_MS / 2;
 /** For how long a multi-key call at first keeps one key while it waits for the next. */
 const INITIAL_PATIENCE_MS = 100;
-/** An unsafe fault has effects for one TTL plus this margin, during which a deposed primary may still reply. */
-const FAILOVER_MARGIN_MS = 4000;
 /** Redis rounds an expiry to milliseconds. */
 const EXPIRY_PRECISION_MS = 2;
 const MAX_WAIT_MS = 60_000;
@@ -99,7 +100,7 @@ export function checkHistory(history: History, options: CheckOptions): Report {
 }
 
 function checkSafety(key: string, calls: readonly Operation[], options: CheckOptions, report: Report): void {
-    const unsafeFaults = options.faults.filter(({ isUnsafe }) => isUnsafe);
+    const losses = lossesOf(key, options);
     const tokenOf = ({ hold, keys }: Grant): number => hold.fencingTokens[keys.indexOf(key)] ?? 0;
     // The history does not say how soon after the request `minHoldTime` began.
     const lockedUntil = ({ hold, minHoldTime, requestedAt }: Grant): number =>
@@ -114,11 +115,13 @@ function checkSafety(key: string, calls: readonly Operation[], options: CheckOpt
             if (ended.isExclusive) highestToken.exclusive = Math.max(highestToken.exclusive, tokenOf(ended));
         }
         active = active.filter((other) => lockedUntil(other) >= from);
-        const recent = { startedAt: from - options.ttlMs - FAILOVER_MARGIN_MS, endedAt: from };
-        const isTolerated = unsafeFaults.some((fault) => intersects(fault, recent));
+        // A lease ends at most one TTL after the loss of its lock.
+        const recent = { startedAt: from - options.ttlMs, endedAt: from };
+        const reason = losses.findLast((loss) => intersects(loss, recent))?.reason;
+        const isTolerated = reason !== undefined;
         const rival = active.find((other) => other.isExclusive || grant.isExclusive);
         if (rival !== undefined) {
-            report.overlaps.push({ startedAt: from, durationMs: Math.min(until, lockedUntil(rival)) - from });
+            report.overlaps.push({ durationMs: Math.min(until, lockedUntil(rival)) - from, reason });
             if (!isTolerated) report.violations.push(`Two holders of ${key}: ${JSON.stringify([rival, grant])}`);
         }
         // A grant from a deposed primary can reach its caller after a later grant. Fencing tokens exist for that case.
@@ -217,15 +220,24 @@ function killedWaitersMs(calls: readonly Operation[], gap: Period): number {
 }
 
 /** A job is lost with its lock: to a fault that loses data, or to a disruption that outlasts its TTL. */
-function isDropExplained({ endedAt, job }: Operation, disruptions: readonly Period[], options: CheckOptions): boolean {
+function isDropExplained(
+    { endedAt, job, keys: [key = ''] }: Operation,
+    disruptions: readonly Period[],
+    options: CheckOptions,
+): boolean {
     if (job === undefined) return false;
     const queued = { startedAt: job.startedAt, endedAt };
     if (endedAt >= job.endedAt && totalMs(gaps(disruptions, queued)) <= MAX_IDLE_MS) return true;
-    // A deposed primary can still grant the lock after the fault has ended.
-    const recent = { startedAt: job.startedAt - FAILOVER_MARGIN_MS, endedAt };
-    return options.faults.some(
-        (fault) => (fault.canDropJobs && intersects(fault, queued)) || (fault.isUnsafe && intersects(fault, recent)),
+    // The grace period does not save a job's lock from an empty restart, because no renewal reclaims it.
+    const isEmptied = ({ time, type }: ServerEvent): boolean =>
+        type === 'emptied' && intersects({ startedAt: time, endedAt: time }, queued);
+    return (
+        options.serverEventsOf(key).some(isEmptied) || lossesOf(key, options).some((loss) => intersects(loss, queued))
     );
+}
+
+function lossesOf(key: string, options: CheckOptions): Loss[] {
+    return findLosses(options.serverEventsOf(key), options.isProtected, options.ttlMs);
 }
 
 function isGrant(operation: Operation): operation is Grant {

@@ -34,8 +34,6 @@ export interface Fault {
     readonly strandsNoLocks?: true;
     /** Under a sequential schedule, no other fault follows for this long, because it would explain a late effect. */
     readonly quietMs?: number;
-    /** Whether the fault restarts a server, and if so, whether the data survives. */
-    readonly restart?: 'persistent' | 'empty';
     /** Injects the fault, and resolves once its cause has been removed. */
     inject(context: FaultContext): Promise<unknown>;
 }
@@ -68,7 +66,7 @@ export const FAULTS: readonly Fault[] = [
     { name: 'worker crash', target: 'worker', inject: crashWorker },
     { name: 'worker partition', target: 'worker', usesNetwork: true, strandsNoLocks: true, inject: partitionWorker },
     { name: 'server pause', target: 'server', inject: ({ durationMs, node }) => pause(node.server, durationMs) },
-    { name: 'server crash', target: 'server', restart: 'persistent', inject: crashServer },
+    { name: 'server crash', target: 'server', inject: crashServer },
     {
         name: 'connection reset',
         target: 'server',
@@ -81,11 +79,10 @@ export const FAULTS: readonly Fault[] = [
         strandsNoLocks: true,
         inject: ({ node }) => node.dropConnections('pubsub'),
     },
-    { name: 'empty restart', target: 'primary', restart: 'empty', inject: restartEmpty },
+    { name: 'empty restart', target: 'primary', inject: restartEmpty },
     {
         name: 'empty restart, holder partitioned',
         target: 'primary',
-        restart: 'empty',
         usesNetwork: true,
         inject: (context) =>
             Promise.all([partitionWorker({ ...context, durationMs: context.ttlMs }), restartEmpty(context)]),

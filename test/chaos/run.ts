@@ -13,10 +13,10 @@
  *   --fault       injects only the fault with this name, such as "packet loss"
  *   --seed        repeats the random choices of an earlier run
  *
- * With protection and sequential faults, any overlap between two holders is a violation. In the other modes, overlaps
- * after a fault that can lose locks are reported but tolerated. In every mode, an idle key or a dropped job is a
- * violation unless a fault or a stall explains it. The report says for how much of the run nothing would have, which is
- * less on a busy machine.
+ * An overlap between two holders is a violation, unless the servers of its key have just gone through something that
+ * docs/guarantees.md does not cover (see losses.ts). The report then says what that was. An idle key or a dropped job
+ * is a violation unless a fault or a stall explains it. The report says for how much of the run nothing would have,
+ * which is less on a busy machine.
  *
  * Packet loss needs network namespaces (see namespaces.ts). Without them, the report says that it was skipped.
  */
@@ -35,6 +35,7 @@ import type { Deployment } from './Deployment';
 import { FAULTS } from './faults';
 import type { Fault } from './faults';
 import { HistoryWriter, readHistory } from './history';
+import { LOSS_REASONS } from './losses';
 import { recordHealth, recordStalls } from './monitors';
 import { findNamespaceObstacle, isInPrivateNetwork, NetworkNamespace, restartInPrivateNetwork } from './namespaces';
 import { Nemesis } from './Nemesis';
@@ -100,10 +101,13 @@ async function run(options: RunOptions): Promise<boolean> {
     const checkedFaults = faults.map(({ fault, ...period }): CheckedFault => ({
         ...period,
         canStrandLocks: !fault.strandsNoLocks,
-        canDropJobs: fault.restart === 'empty',
-        isUnsafe: canLoseLocks(fault, deployment, options),
     }));
-    const report = checkHistory(readHistory(history.path), { ttlMs, faults: checkedFaults });
+    const report = checkHistory(readHistory(history.path), {
+        ttlMs,
+        isProtected: options.protection === 'on',
+        faults: checkedFaults,
+        serverEventsOf: (key) => (deployment.nodesOf?.(key) ?? deployment.nodes).flatMap(({ events }) => events),
+    });
     if (exits.includes(false)) report.violations.push('A worker did not exit cleanly');
     if (leftoverKeys.length > 0) report.violations.push(`Keys were left in Redis: ${leftoverKeys.join(', ')}`);
     printReport(options, faults, report);
@@ -111,7 +115,8 @@ async function run(options: RunOptions): Promise<boolean> {
         rmSync(directory, { recursive: true });
         return true;
     }
-    writeFileSync(join(directory, 'faults.jsonl'), faults.map((record) => `${JSON.stringify(record)}\n`).join(''));
+    const records = [...faults, ...deployment.nodes.flatMap(({ events }) => events)];
+    writeFileSync(join(directory, 'faults.jsonl'), records.map((record) => `${JSON.stringify(record)}\n`).join(''));
     console.log(`The history and the faults are in ${directory}`);
     return false;
 }
@@ -126,12 +131,6 @@ function lockSettings({ replication, settings }: Deployment, { protection, ttlMs
         'options.grace_period': protection === 'on' ? ttlMs : 0,
         'options.replicas': protection === 'on' ? (replication?.replicasPerPrimary ?? 0) : 0,
     };
-}
-
-/** Whether the fault is outside the guarantee of this configuration. With replicas, any server fault can cause a failover. */
-function canLoseLocks(fault: Fault, { replication }: Deployment, { protection, schedule }: RunOptions): boolean {
-    if (replication === undefined) return protection === 'off' && fault.restart === 'empty';
-    return fault.target !== 'worker' && (protection === 'off' || schedule === 'concurrent');
 }
 
 /** Watches the servers, and this process with its proxies. @returns a function that ends this */
@@ -165,19 +164,20 @@ function printReport(options: RunOptions, faults: readonly FaultRecord[], report
     console.log(`
 ${topology}: protection ${protection}, ${schedule} faults, TTL ${ttlMs} ms, ${minutes} min, seed ${seed}
 grants         ${report.grants}
-overlaps       ${report.overlaps.length}, longest ${longestOverlapMs} ms
-lost leases    ${report.lostLeases}
+overlaps       ${report.overlaps.length}, longest ${longestOverlapMs} ms`);
+    for (const reason of Object.values(LOSS_REASONS)) {
+        const count = report.overlaps.filter((overlap) => overlap.reason === reason).length;
+        if (count > 0) console.log(`  ${count} × ${reason}`);
+    }
+    console.log(`lost leases    ${report.lostLeases}
 timeouts       ${report.timeouts}
 jobs           ${report.jobs}, of which ${report.droppedJobs} were dropped
 longest wait   ${report.longestWaitMs} ms
 longest idle   ${report.longestIdleMs} ms, in the ${Math.round(report.checkedMs / 1000)} s without a fault or stall
 faults         ${faults.length}`);
-    // Attribute each overlap to the most recent fault.
-    const causes = report.overlaps.map((overlap) => faults.findLast(({ startedAt }) => startedAt <= overlap.startedAt));
     for (const fault of FAULTS) {
         const count = faults.filter((record) => record.fault === fault).length;
-        const overlaps = causes.filter((record) => record?.fault === fault).length;
-        if (count > 0) console.log(`  ${count} × ${fault.name}${overlaps > 0 ? `: ${overlaps} overlaps` : ''}`);
+        if (count > 0) console.log(`  ${count} × ${fault.name}`);
     }
     if (namespaceObstacle !== undefined) console.log(`  packet loss was skipped: ${namespaceObstacle}`);
     console.log(`violations     ${report.violations.length}`);

@@ -1,15 +1,17 @@
+import { hashSlotOf } from '../../src/connect/ioredis/hashSlots';
 import { connectionSettings } from '../support/locks';
 import { waitFor } from '../support/waitFor';
 import { filterNodes } from './Deployment';
 import type { Deployment } from './Deployment';
 import type { Network } from './Network';
-import { RedisNode } from './RedisNode';
+import { RedisNode, timeOfLogLine } from './RedisNode';
 
 /** How long Sentinels and Cluster nodes wait before they consider a primary down. It must be well below the TTL. */
 const FAILURE_DETECTION_MS = 1000;
 const SENTINEL_NAME = 'locks';
 const CLUSTER_SLOTS = 16_384;
 const CLUSTER_SHARDS = 3;
+const SLOTS_PER_SHARD = Math.ceil(CLUSTER_SLOTS / CLUSTER_SHARDS);
 const CLUSTER_BUS_PORT_OFFSET = 10_000;
 
 /** Each function starts a deployment that keeps its files in the given directory. */
@@ -44,6 +46,8 @@ async function startReplicated(network: Network, directory: string): Promise<Dep
 
     const failOver = async (): Promise<void> => {
         await replica.server.client.replicaof('NO', 'ONE');
+        // A replica that has just restarted is a primary already, and logs no promotion.
+        replica.record('promoted');
         [primary, replica] = [replica, primary];
         endpoint.redirect(primary.server.port);
     };
@@ -75,6 +79,12 @@ async function startSentinel(network: Network, directory: string): Promise<Deplo
     for (const { server } of sentinels) await server.client.call('SENTINEL', 'DEBUG', ...timing);
 
     const nodes = [primary, ...replicas];
+    // A replica that has just restarted is a primary already, and logs no promotion.
+    const recordPromotion = (line: string): void =>
+        nodes
+            .find(({ proxy }) => line.includes(`+promoted-slave slave ${proxy.host}:${proxy.port} `))
+            ?.record('promoted', timeOfLogLine(line));
+    for (const { server } of sentinels) server.onLogLine = recordPromotion;
     const isConverged = async (): Promise<boolean> => {
         const [current] = await filterNodes(nodes, (node) => node.isPrimary());
         const agreeing = await filterNodes(sentinels, (sentinel) => seesHealthyGroup(sentinel, current?.proxy.port));
@@ -111,7 +121,7 @@ async function startCluster(network: Network, directory: string): Promise<Deploy
     const slots = Array.from({ length: CLUSTER_SLOTS }, (_, slot) => slot);
     for (const [index, { server }] of nodes.entries()) {
         await server.client.cluster('SET-CONFIG-EPOCH', index + 1);
-        const shardSlots = slots.splice(0, Math.ceil(CLUSTER_SLOTS / CLUSTER_SHARDS));
+        const shardSlots = slots.splice(0, SLOTS_PER_SHARD);
         if (shardSlots.length > 0) await server.client.cluster('ADDSLOTS', ...shardSlots);
     }
     for (const { busPort, node } of members.slice(1)) {
@@ -133,7 +143,9 @@ async function startCluster(network: Network, directory: string): Promise<Deploy
         await waitFor(() => replica.isPrimary());
     };
     const settings = { ...connectionSettings(nodes.map(({ proxy }) => proxy)), 'options.topology': 'cluster' };
-    return { nodes, settings, replication: { replicasPerPrimary: 1, isConverged, switchOver } };
+    const nodesOf = (key: string): RedisNode[] =>
+        nodes.filter((_, index) => index % CLUSTER_SHARDS === Math.floor(hashSlotOf(key) / SLOTS_PER_SHARD));
+    return { nodes, nodesOf, settings, replication: { replicasPerPrimary: 1, isConverged, switchOver } };
 }
 
 async function startClusterNode(network: Network, directory: string): Promise<{ node: RedisNode; busPort: number }> {

@@ -42,6 +42,8 @@ export class RedisServer {
     readonly #config: string;
     #process: ChildProcess | undefined;
     #client: Redis | undefined;
+    /** Receives each line that the server logs, also after a restart. */
+    onLogLine: (line: string) => void = () => undefined;
 
     private constructor(
         readonly port: number,
@@ -125,7 +127,7 @@ export class RedisServer {
         this.#process = spawn('sh', ['-c', LAUNCH_SCRIPT, directory, redisBinary(), file, ...this.#args], {
             stdio: ['pipe', 'pipe', 'inherit'],
         });
-        await waitUntilReady(this.#process);
+        await waitUntilReady(this.#process, (line) => this.onLogLine(line));
     }
 
     /** Counts the EVALSHA calls since startup or the last CONFIG RESETSTAT. */
@@ -148,8 +150,9 @@ export class RedisServer {
 }
 
 /** Reads the server's log instead of probing its port, where another process could be listening. */
-async function waitUntilReady(server: ChildProcess): Promise<void> {
+async function waitUntilReady(server: ChildProcess, onLine: (line: string) => void): Promise<void> {
     const output = server.stdout as Readable;
+    createInterface(output).on('line', onLine);
     let log = '';
     for await (const line of createInterface(output)) {
         log += `${line}\n`;

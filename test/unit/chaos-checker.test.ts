@@ -1,9 +1,13 @@
 import { assert } from 'chai';
 import { checkHistory } from '../chaos/checker';
-import type { CheckedFault } from '../chaos/checker';
+import type { CheckedFault, CheckOptions, Report } from '../chaos/checker';
 import type { History, Operation } from '../chaos/history';
+import { LOSS_REASONS } from '../chaos/losses';
+import type { ServerEvent } from '../chaos/losses';
 
 const TTL_MS = 4000;
+/** The ports of the first primary and of its replica. */
+const [A, B] = [1, 2];
 
 /** A call that gives up, unless the details say otherwise. */
 function call(keys: string[], requestedAt: number, endedAt: number, details: Partial<Operation> = {}): Operation {
@@ -17,13 +21,32 @@ function grant(keys: string[], requestedAt: number, from: number, until: number,
 }
 
 function fault(startedAt: number, endedAt: number, effects: Partial<CheckedFault> = {}): CheckedFault {
-    return { startedAt, endedAt, canStrandLocks: false, canDropJobs: false, isUnsafe: false, ...effects };
+    return { startedAt, endedAt, canStrandLocks: false, ...effects };
 }
 
 /** Returns the violations, one per line. */
 function check(operations: Operation[], faults: CheckedFault[] = [], observed: Partial<History> = {}): string {
-    const history = { operations, stalls: [], unhealthy: [], ...observed };
-    return checkHistory(history, { ttlMs: TTL_MS, faults }).violations.join('\n');
+    return report({ operations, ...observed }, { faults }).violations.join('\n');
+}
+
+function report(history: Partial<History>, options: Partial<CheckOptions>): Report {
+    return checkHistory(
+        { operations: [], stalls: [], unhealthy: [], ...history },
+        { ttlMs: TTL_MS, isProtected: true, faults: [], serverEventsOf: () => [], ...options },
+    );
+}
+
+/** The options for these events on the servers of key `a`, after B has first synchronized. */
+function after(...events: [time: number, port: number, type: ServerEvent['type']][]): Partial<CheckOptions> {
+    const ofA = events.map(([time, port, type]) => ({ time, port, type }));
+    return { serverEventsOf: (key) => (key === 'a' ? [...ofA, { time: -10_000, port: B, type: 'synchronized' }] : []) };
+}
+
+/** Returns the reason for which an overlap at this time is tolerated, or 'violation'. */
+function judgeOverlap(time: number, options: Partial<CheckOptions>, key = 'a'): string | undefined {
+    const operations = [grant([key], time - 20, time - 10, time + 10), grant([key], time, time, time + 10)];
+    const { overlaps, violations } = report({ operations }, options);
+    return violations.length > 0 ? 'violation' : overlaps[0]?.reason;
 }
 
 suite('The checker of the chaos runs', () => {
@@ -31,6 +54,49 @@ suite('The checker of the chaos runs', () => {
         assert.isEmpty(check([grant(['a'], 0, 1, 50), grant(['a'], 0, 60, 70)]));
         assert.include(check([grant(['a'], 0, 1, 50), grant(['b', 'a'], 0, 40, 70)]), 'Two holders of a');
         assert.include(check([grant(['a'], 0, 1, 50, 100), grant(['a'], 0, 60, 70)]), 'Two holders of a');
+    });
+
+    test('tolerates no overlap after one failover or restart, however many faults accompany it', () => {
+        const faults = [fault(0, 2000, { canStrandLocks: true }), fault(500, 2000, { canStrandLocks: true })];
+        assert.equal(judgeOverlap(1500, { faults, ...after([1000, B, 'promoted']) }), 'violation');
+        assert.equal(judgeOverlap(1500, { faults, ...after([1000, A, 'emptied']) }), 'violation');
+        const recordedTwice = after([0, A, 'emptied'], [1000, B, 'promoted'], [1001, B, 'promoted']);
+        assert.equal(judgeOverlap(1500, recordedTwice), 'violation');
+    });
+
+    test('names the broken condition if a replica copies an emptied server, and is promoted within one TTL', () => {
+        const failover = (emptiedAt: number, emptied: number, copiedAt: number): Partial<CheckOptions> =>
+            after([emptiedAt, emptied, 'emptied'], [copiedAt, B, 'synchronized'], [1000, B, 'promoted']);
+        assert.equal(judgeOverlap(1500, failover(0, A, 500)), LOSS_REASONS.failoverAfterRestart);
+        assert.equal(judgeOverlap(900, failover(0, A, 500)), 'violation');
+        assert.equal(judgeOverlap(1500, failover(0, A, 500), 'on-another-shard'), 'violation');
+        assert.equal(judgeOverlap(1500, failover(-3100, A, 500)), 'violation');
+        assert.equal(judgeOverlap(1500, failover(0, B, 500)), 'violation');
+        assert.equal(judgeOverlap(1500, failover(0, A, -500)), 'violation');
+    });
+
+    test('names the broken condition if a second failover promotes a replica that has not caught up', () => {
+        const failovers = (synchronizedAt: number): Partial<CheckOptions> =>
+            after([0, B, 'promoted'], [synchronizedAt, A, 'synchronized'], [10_000, A, 'promoted']);
+        assert.equal(judgeOverlap(10_500, failovers(20_000)), LOSS_REASONS.secondFailover);
+        assert.equal(judgeOverlap(10_500, failovers(6100)), LOSS_REASONS.secondFailover);
+        assert.equal(judgeOverlap(10_500, failovers(5900)), 'violation');
+    });
+
+    test('without protection, tolerates an overlap for one TTL after an empty restart or the end of a failover', () => {
+        const restart = { isProtected: false, ...after([0, A, 'emptied']) };
+        assert.equal(judgeOverlap(3900, restart), LOSS_REASONS.restart);
+        assert.equal(judgeOverlap(4100, restart), 'violation');
+        const splitBrain = { isProtected: false, ...after([0, B, 'promoted'], [6000, A, 'synchronized']) };
+        assert.equal(judgeOverlap(9900, splitBrain), LOSS_REASONS.failover);
+        assert.equal(judgeOverlap(10_100, splitBrain), 'violation');
+    });
+
+    test('tolerates a lower fencing token only where it would tolerate an overlap', () => {
+        const late = call(['a'], 1500, 1510, { hold: { fencingTokens: [1], from: 1500, until: 1510 } });
+        const history = { operations: [grant(['a'], 1100, 1100, 1110), late] };
+        assert.include(report(history, after([1000, B, 'promoted'])).violations.join(), 'The token of a regressed');
+        assert.isEmpty(report(history, after([0, B, 'promoted'], [1000, A, 'promoted'])).violations);
     });
 
     test('finds an idle key whose caller is served late, or never', () => {
@@ -92,13 +158,17 @@ suite('The checker of the chaos runs', () => {
 
     test('tolerates a dropped job only if a fault has lost its lock or outlasted it', () => {
         const resume = (endedAt: number): Operation[] => [
-            call(['job'], endedAt - 10, endedAt, { job: { startedAt: 10_000, endedAt: 10_000 + TTL_MS } }),
+            call(['a'], endedAt - 10, endedAt, { job: { startedAt: 10_000, endedAt: 10_000 + TTL_MS } }),
         ];
         assert.include(check(resume(11_000)), 'A job was dropped');
         assert.include(check(resume(15_000)), 'A job was dropped');
         assert.include(check(resume(11_000), [fault(10_000, 10_500)]), 'A job was dropped');
-        assert.include(check(resume(11_000), [fault(0, 500, { canDropJobs: true })]), 'A job was dropped');
-        assert.isEmpty(check(resume(11_000), [fault(10_000, 10_500, { canDropJobs: true })]));
         assert.isEmpty(check(resume(15_000), [fault(10_000, 14_500)]));
+        const judge = (options: Partial<CheckOptions>): string =>
+            report({ operations: resume(11_000) }, options).violations.join();
+        assert.include(judge(after([9000, A, 'emptied'])), 'A job was dropped');
+        assert.isEmpty(judge(after([10_500, A, 'emptied'])));
+        assert.include(judge(after([10_500, B, 'promoted'])), 'A job was dropped');
+        assert.isEmpty(judge({ isProtected: false, ...after([10_500, B, 'promoted']) }));
     });
 });
