@@ -59,7 +59,7 @@ const INITIAL_PATIENCE_MS = 100;
 const EXPIRY_PRECISION_MS = 2;
 const MAX_WAIT_MS = 60_000;
 
-/** Checks a history for mutual exclusion, increasing fencing tokens, progress, dropped jobs and unexpected errors. */
+/** Checks a history for mutual exclusion, increasing fencing tokens, progress, dropped jobs and unexplained failures. */
 export function checkHistory(history: History, options: CheckOptions): Report {
     const { operations } = history;
     const run = {
@@ -91,6 +91,7 @@ export function checkHistory(history: History, options: CheckOptions): Report {
         if (!isDropExplained(resume, disruptions, options))
             report.violations.push(`A job was dropped: ${JSON.stringify(resume)}`);
     }
+    checkFailures(history, disruptions, options, report);
     for (const operation of operations) {
         const waitMs = Math.round(totalMs([waitOf(operation)]));
         if (waitMs > MAX_WAIT_MS) report.violations.push(`A call waited ${waitMs} ms: ${JSON.stringify(operation)}`);
@@ -163,6 +164,21 @@ function checkProgress(
         if (idleMs <= MAX_IDLE_MS) continue;
         const period = `between ${Math.round(first.startedAt)} and ${Math.round(gap.endedAt)}`;
         report.violations.push(`No holder of ${key} for ${idleMs} ms ${period}, while ${waiters.length} calls waited`);
+    }
+}
+
+/** Without a fault or a stall, no renewed lease is lost and no call reports an outage. */
+function checkFailures(history: History, disruptions: readonly Period[], options: CheckOptions, report: Report): void {
+    const isExplained = (period: Period): boolean => disruptions.some((disruption) => intersects(disruption, period));
+    for (const operation of history.operations) {
+        const { endedAt, outcome } = operation;
+        if (outcome === 'lost' && !isExplained({ startedAt: endedAt - options.ttlMs, endedAt })) {
+            report.violations.push(`A lease was lost without a fault: ${JSON.stringify(operation)}`);
+        }
+    }
+    for (const outage of history.outages) {
+        if (!isExplained(outage))
+            report.violations.push(`A call reported an outage without a fault: ${JSON.stringify(outage)}`);
     }
 }
 

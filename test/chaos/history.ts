@@ -24,8 +24,8 @@ export type HistoryEvent =
     | (CallEvent & { readonly pid: number; readonly id: number })
     /** A worker process has ended. */
     | { readonly type: 'exit'; readonly pid: number }
-    /** Until this time, a process was not running, or the deployment was unhealthy. */
-    | { readonly type: 'stall' | 'unhealthy'; readonly since: number };
+    /** Until this time, a process was not running, the deployment was unhealthy, or a call ran that reported an outage. */
+    | { readonly type: 'stall' | 'unhealthy' | 'outage'; readonly since: number };
 
 /** One call of a worker to acquire, hold and release a lock. Times are those of `clock()`. */
 export interface Operation extends Request {
@@ -46,6 +46,8 @@ export interface History {
     readonly stalls: readonly Period[];
     /** When a server was unavailable or a failover was in progress, whether or not a fault was injected. */
     readonly unhealthy: readonly Period[];
+    /** The calls that failed with `CONNECTION_FAILED` or `NO_QUORUM`. */
+    readonly outages: readonly Period[];
 }
 
 /** Appends to a history that several processes share. */
@@ -64,7 +66,7 @@ export class HistoryWriter {
 
 export function readHistory(path: string): History {
     const operations = new Map<string, Operation>();
-    const periods = { stall: [] as Period[], unhealthy: [] as Period[] };
+    const periods = { stall: [] as Period[], unhealthy: [] as Period[], outage: [] as Period[] };
     for (const line of readFileSync(path, 'utf8').split('\n').slice(0, -1)) {
         const { time, ...event } = JSON.parse(line) as HistoryEvent & { time: number };
         if ('since' in event) {
@@ -90,5 +92,6 @@ export function readHistory(path: string): History {
             }
         }
     }
-    return { operations: [...operations.values()], stalls: periods.stall, unhealthy: periods.unhealthy };
+    const { outage: outages, stall: stalls, unhealthy } = periods;
+    return { operations: [...operations.values()], stalls, unhealthy, outages };
 }

@@ -14,9 +14,9 @@
  *   --seed        repeats the random choices of an earlier run
  *
  * An overlap between two holders is a violation, unless the servers of its key have just gone through something that
- * docs/guarantees.md does not cover (see losses.ts). The report then says what that was. An idle key or a dropped job
- * is a violation unless a fault or a stall explains it. The report says for how much of the run nothing would have,
- * which is less on a busy machine.
+ * docs/guarantees.md does not cover (see losses.ts). The report then says what that was. An idle key, a dropped job, a
+ * lost lease or an error that reports an outage is a violation unless a fault or a stall explains it. The report says
+ * for how much of the run nothing would have, which is less on a busy machine.
  *
  * Packet loss needs network namespaces (see namespaces.ts). Without them, the report says that it was skipped.
  */

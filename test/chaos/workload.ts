@@ -50,11 +50,11 @@ class Workload {
         this.#canResume = settings['options.topology'] !== 'redlock';
     }
 
-    /** A worker can start during an outage. Only a configuration error is fatal. */
+    /** A worker can start during an outage. Any other error is fatal. */
     async open(): Promise<void> {
         while (!this.#lock.isOpen()) {
-            await this.#lock.open(null).catch(async (error: unknown) => {
-                if (codeOf(error) === 'BAD_OPTION') throw error;
+            await this.#recordOutage(() => this.#lock.open(null)).catch(async (error: unknown) => {
+                if (!OUTAGE_CODES.has(codeOf(error))) throw error;
                 await sleep(RETRY_DELAY_MS);
             });
         }
@@ -127,7 +127,8 @@ class Workload {
     /** Returns undefined if the lease has been lost, or could not be extended. */
     async #reenter(lease: Lease, { autoRenew, mode }: AcquireOptions): Promise<Lease | undefined> {
         try {
-            return await this.#lock.acquire(lease, lease.keys, { autoRenew, mode, ttl: this.#pickTtl(), timeout: 0 });
+            const options = { autoRenew, mode, ttl: this.#pickTtl(), timeout: 0 };
+            return await this.#recordOutage(() => this.#lock.acquire(lease, lease.keys, options));
         } catch (error) {
             if (codeOf(error) === 'LOCK_LOST' ? lease.isHeld() : !OUTAGE_CODES.has(codeOf(error))) throw error;
             return undefined;
@@ -173,7 +174,7 @@ class Workload {
     async #resume(key: string, owner: string): Promise<Lease | null> {
         for (;;) {
             try {
-                return await this.#lock.resume(null, key, owner);
+                return await this.#recordOutage(() => this.#lock.resume(null, key, owner));
             } catch (error) {
                 if (!OUTAGE_CODES.has(codeOf(error))) throw error;
                 await sleep(RETRY_DELAY_MS);
@@ -213,12 +214,23 @@ class Workload {
         record: Recorder,
     ): Promise<Lease | undefined> {
         try {
-            return await this.#lock.acquire(context, keys, options);
+            return await this.#recordOutage(() => this.#lock.acquire(context, keys, options));
         } catch (error) {
             const code = codeOf(error);
             const isTimeout = options.timeout !== Infinity && (code === 'LOCK_TIMEOUT' || OUTAGE_CODES.has(code));
             record(isTimeout ? { type: 'refused' } : toErrorEvent(error));
             return undefined;
+        }
+    }
+
+    /** Makes a call, and records it if it reports an outage. */
+    async #recordOutage<T>(call: () => Promise<T>): Promise<T> {
+        const since = clock();
+        try {
+            return await call();
+        } catch (error) {
+            if (OUTAGE_CODES.has(codeOf(error))) this.#history.record({ type: 'outage', since });
+            throw error;
         }
     }
 

@@ -31,7 +31,7 @@ function check(operations: Operation[], faults: CheckedFault[] = [], observed: P
 
 function report(history: Partial<History>, options: Partial<CheckOptions>): Report {
     return checkHistory(
-        { operations: [], stalls: [], unhealthy: [], ...history },
+        { operations: [], stalls: [], unhealthy: [], outages: [], ...history },
         { ttlMs: TTL_MS, isProtected: true, faults: [], serverEventsOf: () => [], ...options },
     );
 }
@@ -154,6 +154,18 @@ suite('The checker of the chaos runs', () => {
         ];
         assert.isEmpty(check(deadlock(4000)));
         assert.include(check(deadlock(20_000)), 'No holder of account');
+    });
+
+    test('tolerates a lost lease only within one TTL of a fault', () => {
+        const lost = [{ ...grant(['a'], 0, 1, 10_000), outcome: 'lost' as const }];
+        assert.include(check(lost, [fault(0, 1000)]), 'A lease was lost');
+        assert.isEmpty(check(lost, [fault(3000, 4000)]));
+    });
+
+    test('tolerates an error that reports an outage only if a fault has disrupted the call', () => {
+        const outages = [{ startedAt: 5000, endedAt: 5100 }];
+        assert.include(check([], [fault(0, 1000)], { outages }), 'A call reported an outage');
+        assert.isEmpty(check([], [fault(4000, 5000)], { outages }));
     });
 
     test('tolerates a dropped job only if a fault has lost its lock or outlasted it', () => {
