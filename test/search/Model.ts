@@ -2,7 +2,7 @@ import { NEW_TICKET, POLL_INTERVAL_MS } from '../../src/store/LockStore';
 import { PRIORITY_TICKET } from '../../src/store/redlock/RedlockStore';
 import { SWEEP_INTERVAL_MS } from '../../src/store/redis/scripts';
 import { isSuccess, refusalOf } from './postconditions';
-import { createIdentity } from './requests';
+import { createIdentity, OWNER } from './requests';
 import type { Request } from './requests';
 import { describeMix, EXCLUSIVE } from './scenarios';
 import type { Feature, Mix } from './scenarios';
@@ -17,6 +17,12 @@ const SHORT_TTL_MS = 200;
 const LONG_TTL_MS = 4 * SWEEP_INTERVAL_MS;
 /** A standby outlasts it. */
 const MIN_HOLD_TIME_MS = 100;
+/** Only the first may change anything. */
+const RENEWALS_BY_OWNER = [
+    { owner: OWNER, ttl: TTL_MS },
+    { owner: OWNER, ttl: 1 },
+    { owner: 'stranger', ttl: TTL_MS },
+];
 
 export interface Step {
     readonly description: string;
@@ -53,7 +59,7 @@ export class Model {
     stepsFrom(world: World): Step[] {
         const steps = [...this.#arrivals(world)];
         for (const caller of world.callers) steps.push(...this.#stepsOf(world, caller));
-        steps.push(...this.#pauses(world), ...this.#faults(world));
+        steps.push(...this.#renewalsByOwner(world), ...this.#pauses(world), ...this.#faults(world));
         return steps;
     }
 
@@ -95,7 +101,7 @@ export class Model {
         if (this.#features.has('short TTLs')) ttls.push(SHORT_TTL_MS);
         for (const permits of new Set(modes)) {
             for (const client of clients) {
-                const identity = createIdentity(name, { client, permits, isLivenessDetectable });
+                const identity = createIdentity(callers.length, { client, permits, isLivenessDetectable });
                 for (const ttl of ttls) yield becomes({ name, identity, ttl, resumes: -1 }, 'trying');
             }
         }
@@ -197,6 +203,15 @@ export class Model {
             outcome = this.#run({ ...world, redis: outcome.after }, { script: 'RENEW_ACQUIRED', holderId, ttl });
         }
         return stepAfter(outcome, world, { ...caller, validFor, mayBeErased: false }, verb);
+    }
+
+    /** No caller learns of these requests, so no lease lasts longer because of them. */
+    #renewalsByOwner(world: World): Step[] {
+        if (!this.#features.has('renewal by owner')) return [];
+        return RENEWALS_BY_OWNER.map(({ owner, ttl }) => {
+            const { after, violation } = this.#run(world, { script: 'RENEW_BY_OWNER', holderId: '', owner, ttl });
+            return { description: `owner ${owner} renews for ${ttl} ms`, world: { ...world, redis: after }, violation };
+        });
     }
 
     /** Requests that were overtaken by later ones of the same holder. Nobody reads their replies. */

@@ -5,6 +5,7 @@ import {
     RELEASE,
     RENEW,
     RENEW_ACQUIRED,
+    RENEW_BY_OWNER,
     TRANSFER,
 } from '../../src/store/redis/scripts';
 import { FakeRedis, WRITE_COMMANDS } from '../simulation/FakeRedis';
@@ -21,7 +22,7 @@ import type { ServerData } from './ServerState';
 /** No TTL may exceed it. */
 export const GRACE_PERIOD_MS = 3000;
 
-const SCRIPTS = { ACQUIRE, TRANSFER, RENEW, RENEW_ACQUIRED, RELEASE, INSPECT };
+const SCRIPTS = { ACQUIRE, TRANSFER, RENEW, RENEW_BY_OWNER, RENEW_ACQUIRED, RELEASE, INSPECT };
 
 /** What a request has done. */
 export interface Outcome extends Pick<Run, 'after' | 'reply' | 'messages'> {
@@ -95,8 +96,9 @@ export class Server {
             if (command === 'info') return `uptime_in_seconds:${Math.ceil((GRACE_PERIOD_MS + 1 - graceLeft) / 1000)}`;
             if (command !== 'publish') return this.#redis.call(command, ...args);
             const [channel = '', message = ''] = args;
-            const client = channel.slice(CHANNEL_PREFIX.length);
-            if (message !== '' && message.split(' ').at(-1)?.startsWith(`${client}:`)) messages.push(message);
+            const clientId = channel.slice(CHANNEL_PREFIX.length);
+            if (message !== '' && message.split(' ').at(-1)?.startsWith(`${clientId}:`)) messages.push(message);
+            const client = clientId.charAt(0);
             // An undetectable client has an upper-case name. It subscribes where PUBLISH does not count it.
             return deadClients.includes(client) || client === client.toUpperCase() ? 0 : 1;
         };

@@ -76,6 +76,12 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
         violates: 'only a new lock is refused at maxmemory',
         mix: [EXCLUSIVE, SHARED],
     },
+    'owner-renews-in-last-millisecond': {
+        edits: [['remaining <= 0 or hasReservation(holderId)', 'hasReservation(holderId)']],
+        violates: "RENEW_BY_OWNER extends its owner's exclusive lease, and changes nothing else",
+        mix: [EXCLUSIVE],
+        features: ['renewal by owner', 'last millisecond'],
+    },
 
     // Safety
 
@@ -137,6 +143,30 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
         edits: [["retainFor > 0 and string.find(holderId, ';owner=', 1, true)", 'false']],
         violates: 'a valid lease can be resumed, and a retained lock cannot',
         mix: [EXCLUSIVE],
+    },
+    'owner-shortens-lease': {
+        edits: [['setLock(holderId, math.max(ttl, remaining))', 'setLock(holderId, ttl)']],
+        violates: "RENEW_BY_OWNER extends its owner's exclusive lease, and changes nothing else",
+        mix: [EXCLUSIVE],
+        features: ['renewal by owner'],
+    },
+    'stranger-renews': {
+        edits: [['~= owner then', '== nil then']],
+        violates: "RENEW_BY_OWNER extends its owner's exclusive lease, and changes nothing else",
+        mix: [EXCLUSIVE],
+        features: ['renewal by owner'],
+    },
+    'owner-renews-retained-lock': {
+        edits: [["acquiredKey, holderId) or '') ==", "acquiredKey, '') or '') =="]],
+        violates: "RENEW_BY_OWNER extends its owner's exclusive lease, and changes nothing else",
+        mix: [EXCLUSIVE],
+        features: ['renewal by owner'],
+    },
+    'owner-renews-reservation': {
+        edits: [['remaining <= 0 or hasReservation(holderId)', 'remaining <= 0']],
+        violates: "RENEW_BY_OWNER extends its owner's exclusive lease, and changes nothing else",
+        mix: [EXCLUSIVE, SHARED],
+        features: ['renewal by owner'],
     },
 
     // Fairness

@@ -2,9 +2,18 @@ import { NEW_TICKET, QUEUE_TTL_MS, RESERVATION_TTL_MS } from '../../src/store/Lo
 import { RETAINED_MARK, SHARED_VALUE, STANDBY_TTL_MS, SWEEP_INTERVAL_MS } from '../../src/store/redis/scripts';
 import type { ContendedReply, InspectReply } from '../../src/store/redis/scripts';
 import type { Reply } from '../simulation/lua';
-import { identityOf } from './requests';
+import { identityOf, OWNER } from './requests';
 import type { Request, ScriptName } from './requests';
-import { ACQUIRED_KEY, HOLDERS_KEY, KEYS, LOCK_KEY, NOW_MS, QUEUE_KEY, STANDBY_KEY } from './ServerState';
+import {
+    ACQUIRED_KEY,
+    fingerprintOf,
+    HOLDERS_KEY,
+    KEYS,
+    LOCK_KEY,
+    NOW_MS,
+    QUEUE_KEY,
+    STANDBY_KEY,
+} from './ServerState';
 import type { ServerState } from './ServerState';
 
 /** One run of a script. */
@@ -32,7 +41,8 @@ export const POSTCONDITIONS = {
             ([holderId, remaining]) =>
                 after.remaining(holderId) === remaining ||
                 holderId === request.holderId ||
-                (request.script === 'TRANSFER' && holderId === request.previousId),
+                (request.script === 'TRANSFER' && holderId === request.previousId) ||
+                (request.script === 'RENEW_BY_OWNER' && request.owner === OWNER),
         ),
 
     'a script makes nobody a holder but its caller and the waiters': (run) =>
@@ -226,6 +236,21 @@ export const POSTCONDITIONS = {
         return reply === 1 && after.remaining(holderId) === Math.max(ttl, before.remaining(holderId)) && isDequeued;
     }),
 
+    "RENEW_BY_OWNER extends its owner's exclusive lease, and changes nothing else": of('RENEW_BY_OWNER', (run) => {
+        const { before, after, reply, request } = run;
+        if (before.isInGracePeriod) return Array.isArray(reply) && after === before;
+        const holderId = before.lockValue ?? '';
+        const isRetained = before.members(ACQUIRED_KEY).get(holderId) === RETAINED_MARK;
+        const isLease = before.holders.has(holderId) && !before.hasReservation(holderId) && !isRetained;
+        if (!isLease || request.owner !== OWNER) return reply === 0 && after === before;
+        const remaining = Math.max(request.ttl, before.remaining(holderId));
+        const entries = new Map(before.data.entries);
+        for (const [key, entry] of entries) {
+            if (key === LOCK_KEY || key === ACQUIRED_KEY) entries.set(key, { ...entry, expiresAt: NOW_MS + remaining });
+        }
+        return reply === 1 && fingerprintOf(after.data) === fingerprintOf({ ...before.data, entries });
+    }),
+
     'RENEW_ACQUIRED keeps the record of a listed holder': of('RENEW_ACQUIRED', ({ before, after, request }) =>
         before.members(ACQUIRED_KEY).has(request.holderId)
             ? after.ttlOf(ACQUIRED_KEY) === Math.max(before.ttlOf(ACQUIRED_KEY), request.ttl)
@@ -259,7 +284,7 @@ export const POSTCONDITIONS = {
     }),
 } satisfies Record<string, Postcondition>;
 
-/** Whether ACQUIRE, TRANSFER or RENEW succeeded. */
+/** Whether ACQUIRE, TRANSFER, RENEW or RENEW_BY_OWNER succeeded. */
 export function isSuccess(reply: Reply): boolean {
     return typeof reply === 'number' && reply > 0;
 }

@@ -28,19 +28,23 @@ export type Request =
     | Acquire
     | { readonly script: 'TRANSFER'; readonly holderId: string; readonly ttl: number; readonly previousId: string }
     | { readonly script: 'RENEW'; readonly holderId: string; readonly ttl: number; readonly hasAllKeys: boolean }
+    | { readonly script: 'RENEW_BY_OWNER'; readonly holderId: ''; readonly owner: string; readonly ttl: number }
     | { readonly script: 'RENEW_ACQUIRED'; readonly holderId: string; readonly ttl: number }
     | { readonly script: 'RELEASE'; readonly holderId: string; readonly retainFor: number }
     | { readonly script: 'INSPECT'; readonly holderId: '' };
 
 export type ScriptName = Request['script'];
 
+/** All callers have the same owner, so that each can resume the lock of any other. */
+export const OWNER = 'o';
+
 const identities = new Map<string, Identity>();
 
-/** The id has only the parts that the scripts read, because long strings slow the interpreter down. */
-export function createIdentity(name: string, attributes: Omit<Identity, 'holderId'>): Identity {
+/** The id is as short as the scripts allow, because long strings slow the interpreter down. */
+export function createIdentity(sequence: number, attributes: Omit<Identity, 'holderId'>): Identity {
     const { client, permits, isLivenessDetectable } = attributes;
     const mode = permits === 1 ? '' : `+${permits === Infinity ? 0 : permits}`;
-    const holderId = `${client}:${name}${isLivenessDetectable ? '' : '~'}${mode};owner=o`;
+    const holderId = `${client}:1:1:${sequence}${isLivenessDetectable ? '' : '~'}${mode};;owner=${OWNER}`;
     const identity = identities.get(holderId) ?? { holderId, ...attributes };
     identities.set(holderId, identity);
     return identity;
@@ -66,6 +70,8 @@ export function encode(request: Request, gracePeriod: number): [keys: readonly s
             return [KEYS, [request.previousId, request.holderId, request.ttl, ...grace]];
         case 'RENEW':
             return [request.hasAllKeys ? KEYS : [LOCK_KEY], [request.holderId, request.ttl, ...grace]];
+        case 'RENEW_BY_OWNER':
+            return [KEYS, [request.owner, request.ttl, ...grace]];
         case 'RENEW_ACQUIRED':
             return [[ACQUIRED_KEY], [request.holderId, request.ttl]];
         case 'RELEASE': {

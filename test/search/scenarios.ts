@@ -14,6 +14,8 @@ export type Feature =
     | 'restart'
     /** An exclusive caller takes over the lock of an earlier one. The reply can be lost, and the transfer undone. */
     | 'resume'
+    /** `lock.renew`, with the owner of the callers or with another one. */
+    | 'renewal by owner'
     /** `inspect` and `forceRelease`. */
     | 'operator'
     /** Something else, such as a cache library, deletes the lock key at any step, and leaves the other keys. */
@@ -60,6 +62,7 @@ export const SCENARIOS: readonly Scenario[] = [
     { features: ['last millisecond'], shortDepth: 4, depth: 9 },
     { features: ['repeated requests'], shortDepth: 4, depth: 7 },
     { features: ['restart', 'resume'], shortDepth: 4, depth: 11 },
+    { features: ['renewal by owner', 'resume', 'last millisecond'], shortDepth: 3, depth: 6 },
     { features: ['deleted lock key'], shortDepth: 4, depth: 10 },
     {
         features: [
@@ -68,6 +71,7 @@ export const SCENARIOS: readonly Scenario[] = [
             'repeated requests',
             'restart',
             'resume',
+            'renewal by owner',
             'operator',
             'maxWaiters',
             'deleted lock key',
