@@ -573,9 +573,10 @@ local holderId, owner, ttl = truncatedLockValue(), ARGV[1], tonumber(ARGV[2])
 redis.call('zrem', queueKey, '')
 -- The pattern matches only an exclusive holder id, and so leaves application data alone.
 if string.match(holderId, '^[%w_.%-]*:%d+:%x+:%d+~?;.-;owner=(.*)$') ~= owner then return 0 end
-if hasReservation(holderId) then return 0 end
+local remaining = remainingTtl(holderId)
+if remaining <= 0 or hasReservation(holderId) then return 0 end
 if tonumber(redis.call('zscore', acquiredKey, holderId) or '') == ${RETAINED_MARK} then return 0 end
-setLock(lockValue, math.max(ttl, remainingTtl(lockValue)))
+setLock(holderId, math.max(ttl, remaining))
 return 1
 `);
 
