@@ -274,10 +274,13 @@ export const POSTCONDITIONS = {
 
     'INSPECT lists the holders and waiters, and changes nothing': of('INSPECT', ({ before, after, reply }) => {
         const [expiresIn, waiters, holderIds, firstWaiterIds] = reply as InspectReply;
+        // An exclusive lock is listed for as long as its key exists, which includes the last millisecond.
+        const { holders, lockValue = SHARED_VALUE } = before;
+        const expected = lockValue === SHARED_VALUE ? [...holders.keys()] : [lockValue];
         return (
             after === before &&
             expiresIn === before.ttlOf(LOCK_KEY) &&
-            (expiresIn === 0 || holderIds.toSorted().join() === [...before.holders.keys()].sort().join()) &&
+            holderIds.toSorted().join() === expected.sort().join() &&
             waiters === before.waiters.length &&
             firstWaiterIds.join() === before.waiters.join()
         );
