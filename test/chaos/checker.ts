@@ -55,8 +55,11 @@ const RECOVERY_MS = RESERVATION_TTL_MS + POLL_INTERVAL_MS;
 const DISRUPTIVE_STALL_MS = RESERVATION_TTL_MS / 2;
 /** For how long a multi-key call at first keeps one key while it waits for the next. */
 const INITIAL_PATIENCE_MS = 100;
+/** The most by which that time is multiplied when it runs out. */
+const MAX_PATIENCE_GROWTH = 6;
 /** Redis rounds an expiry to milliseconds. */
 const EXPIRY_PRECISION_MS = 2;
+/** A longer wait counts as starvation, even if faults have caused it. */
 const MAX_WAIT_MS = 60_000;
 
 /** Checks a history for mutual exclusion, increasing fencing tokens, progress, dropped jobs and unexplained failures. */
@@ -210,15 +213,15 @@ function findOverruns(stalls: readonly Period[], run: Period): Period[] {
 }
 
 /**
- * For how long multi-key calls may keep keys without using them. Their patience doubles each time
- * it runs out, so it exceeds their age by no more than its initial value. Each is allowed this round and the next.
+ * For how long multi-key calls may keep keys without using them. A patience grows only after the call has waited for all
+ * of it, so the patience that has last run out is no longer than the call's age.
  */
 function patienceMs(calls: readonly Operation[], gap: Period): number {
     return calls
         .filter(({ keys }) => keys.length > 1)
         .map((call) => {
             const patience = Math.max(gap.startedAt - call.requestedAt, 0) + INITIAL_PATIENCE_MS;
-            return Math.min(3 * patience, totalMs(clip([waitOf(call)], gap)));
+            return Math.min(MAX_PATIENCE_GROWTH * patience, totalMs(clip([waitOf(call)], gap)));
         })
         .reduce((sum, ms) => sum + ms, 0);
 }
