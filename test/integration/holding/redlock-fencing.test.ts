@@ -24,7 +24,8 @@ suite('Fencing tokens of Redlock nodes whose clocks differ', () => {
     let ahead: RedisServer;
     let behind: RedisServer;
     let lock: RedisLock;
-    /** The clients' long sleeps end at once, and advance the clocks by this much instead. */
+    /** The clients' long sleeps end as soon as `wakeUp` resolves, and advance the clocks by `sleptMs` instead. */
+    let wakeUp: Promise<void>;
     let sleptMs: number;
 
     suiteSetup(async () => {
@@ -35,10 +36,11 @@ suite('Fencing tokens of Redlock nodes whose clocks differ', () => {
 
     setup(async () => {
         for (const { client } of [first, ahead, behind]) await client.flushall();
-        sleptMs = 0;
+        [wakeUp, sleptMs] = [Promise.resolve(), 0];
         stubTime({
             monotonicNow: () => realTime.monotonicNow() + sleptMs,
-            sleep: async (delay, signal) => (delay < 60_000 ? realTime.sleep(delay, signal) : void (sleptMs += delay)),
+            sleep: (delay, signal) =>
+                delay < 60_000 ? realTime.sleep(delay, signal) : wakeUp.then(() => void (sleptMs += delay)),
         });
         skewClocks();
         lock = await open();
@@ -98,7 +100,7 @@ suite('Fencing tokens of Redlock nodes whose clocks differ', () => {
     test('the key stays locked while the release is delayed', async () => {
         const lease = await lock.acquire(null, 'key');
         const delay = new Gate();
-        stubTime({ sleep: (ms) => delay.opened.then(() => void (sleptMs += ms)) });
+        wakeUp = delay.opened;
         const released = lease.release();
         const successor = await lock.tryAcquire(null, 'key').finally(delay.open);
         assert.isNull(successor);
