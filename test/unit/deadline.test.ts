@@ -48,6 +48,13 @@ suite('Deadline', () => {
         assert.strictEqual(deadline.remaining(), VALIDITY_MS);
     });
 
+    test('gains no time from a short renewal after the wall clock was set back', () => {
+        deadline.extend(currentInstant(), TTL_MS);
+        wallClock -= 3_600_000;
+        deadline.extend(currentInstant(), 100);
+        assert.strictEqual(deadline.remaining(), VALIDITY_MS);
+    });
+
     test('passes while the monotonic clock is suspended', () => {
         deadline.extend(currentInstant(), TTL_MS);
         wallClock += TTL_MS;
