@@ -166,6 +166,11 @@ suite('Handoff', () => {
         for (const nonce of ['guess', standby.nonce, 'undefined']) await assertOnlyPolls(standby, nonce);
     });
 
+    test('the nonce is a random UUID, which a forger cannot guess', async () => {
+        const { nonce } = await standBy(rival);
+        assert.match(nonce, /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[\da-f]{4}-[\da-f]{12}$/);
+    });
+
     test('a copy of a handoff cannot replace its fencing token', async () => {
         const { lease, nonce, holderId, channel } = await standBy(rival);
         const forgeries = ['junk', nonce].map((forged) => ['publish', channel, `1 ${forged} ${holderId}`]);
@@ -268,6 +273,28 @@ suite('Handoff', () => {
             });
         });
     }
+
+    test('no token is published if the script cannot write the key', async () => {
+        const { channel } = await standBy(rival);
+        const subscriber = redis.client.duplicate();
+        afterTest(() => subscriber.disconnect());
+        const messages: string[] = [];
+        await subscriber.on('message', (_channel, message) => messages.push(message)).subscribe(channel);
+        await redis.client.acl('SETUSER', 'default', '-set');
+        const keys = scriptKeysFor('key');
+        await assertRejects(redis.client.evalsha(RELEASE.sha, keys.length, ...keys, first.holderId));
+        await redis.client.publish(channel, 'end');
+        await waitFor(() => messages.includes('end'));
+        assert.isEmpty(messages.filter((message) => /^\d+ /.test(message)));
+    });
+
+    test('a release during the grace period hands nothing off, although a snapshot has restored a standby', async () => {
+        await standBy(rival);
+        const keys = scriptKeysFor('key');
+        const [retainFor, gracePeriod] = [0, HOUR];
+        await redis.client.evalsha(RELEASE.sha, keys.length, ...keys, first.holderId, retainFor, gracePeriod);
+        assert.isNull(await redis.client.get('key'));
+    });
 
     test('it works at maxmemory', async () => {
         const { lease } = await standBy(rival);
