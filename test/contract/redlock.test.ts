@@ -399,6 +399,28 @@ suite('Redlock', () => {
         assert.isAbove((await rival.acquire(null, 'key', { timeout: 20_000 })).fencingToken, lease.fencingToken);
     });
 
+    test('a holder does not reclaim its lock on restarted nodes, which would give it their votes', async () => {
+        const endpoints = await Promise.all(nodes.map(({ port }) => TcpProxy.start(port)));
+        const { signal } = await (await open(connectionSettings(endpoints))).acquire(null, 'key');
+        const restarted = await Promise.all(endpoints.map(() => RedisServer.start()));
+        for (const [index, { port }] of restarted.entries()) {
+            endpoints[index]?.redirect(port);
+            endpoints[index]?.disconnect();
+        }
+        const countKeys = (): Promise<number[]> => Promise.all(restarted.map(({ client }) => client.exists('key')));
+        await waitFor(async () => signal.aborted || (await countKeys()).includes(1));
+        assert.deepEqual(await countKeys(), [0, 0, 0]);
+    });
+
+    test('no waiter stands by for a handoff, which would come from a single node', async () => {
+        const lock = await open({ 'options.grace_period': 0, 'options.ttl': 600_000 });
+        await lock.acquire(null, 'key');
+        await nodes[0].client.config('RESETSTAT');
+        lock.acquire(null, 'key').catch(() => undefined);
+        await waitForWaiters(lock, 'key', 1);
+        assert.notInclude(await nodes[0].client.info('commandstats'), 'cmdstat_set:');
+    });
+
     suite('rejects with BAD_ARGUMENT', () => {
         test('a ttl above options.ttl', async () => {
             const call = (await open()).tryAcquireLock(null, 'key', MAX_TTL_MS + 1);

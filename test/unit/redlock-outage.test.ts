@@ -56,6 +56,21 @@ suite('Redlock during an outage', () => {
         });
     });
 
+    suite('a renewal that only one node confirms', () => {
+        setup(() => nodes[0].acquire('key', 'holder', LONG_MS));
+
+        test('fails with NO_QUORUM if the other nodes are down', async () => {
+            nodes[1].renew = nodes[2].renew = () => afterOtherReplies().then(refuseConnection);
+            await assertRejects(store.renew('key', 'holder', LONG_MS), 'NO_QUORUM');
+        });
+
+        test('reports the loss if the other nodes lack the key, and does not restore it there', async () => {
+            assert.isFalse(await store.renew('key', 'holder', LONG_MS));
+            await afterOtherReplies();
+            for (const node of nodes.slice(1)) assert.isEmpty((await node.inspect('key')).holderIds);
+        });
+    });
+
     test('a waiter returns to the earlier nodes when the last one refuses it for good', async () => {
         const recovered = nodes.map((node) => node.acquire.bind(node));
         nodes[0].acquire = nodes[1].acquire = refuseConnection;

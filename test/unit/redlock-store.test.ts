@@ -1,4 +1,6 @@
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
+import { badOption } from '../../src/errors';
 import { NEW_TICKET, QUEUE_TTL_MS } from '../../src/store/LockStore';
 import type { Release } from '../../src/store/LockStore';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
@@ -26,6 +28,28 @@ suite('RedlockStore, after a rollback during a request', () => {
 
     test('does not ask the other nodes once the coordinator has granted the key', async () => {
         await Promise.all([store.acquire('key', 'caller', TTL_MS, NEW_TICKET), store.release(releaseOf('caller'))]);
+        await assertNoVotes();
+    });
+
+    test('does not ask the other nodes again while it is collecting votes', async () => {
+        for (const node of nodes.slice(1)) await node.acquire('key', 'rival', TTL_MS);
+        await store.acquire('key', 'caller', TTL_MS, NEW_TICKET);
+        const polling = store.acquire('key', 'caller', TTL_MS, NEW_TICKET);
+        await Promise.all([polling, store.release(releaseOf('caller')), store.release(releaseOf('rival'))]);
+        await assertNoVotes();
+    });
+
+    test('does not ask the next node once the coordinator has failed with a permanent error', async () => {
+        const [coordinator] = nodes as [MemoryStore];
+        coordinator.acquire = () => Promise.reject(badOption('credential.password', 'is wrong.'));
+        await Promise.all([store.acquire('key', 'caller', TTL_MS, NEW_TICKET), store.release(releaseOf('caller'))]);
+        await assertNoVotes();
+    });
+
+    test('does not restore the key on a node where the renewal found it missing', async () => {
+        for (const node of nodes.slice(1)) await node.acquire('key', 'caller', TTL_MS);
+        await Promise.all([store.renew('key', 'caller', TTL_MS), store.release(releaseOf('caller'))]);
+        await nextIteration();
         await assertNoVotes();
     });
 
