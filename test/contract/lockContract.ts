@@ -487,6 +487,11 @@ export function lockContract(open: () => Promise<RedisLock>, { isRedlock, maxTtl
             assert.isNull(await rival.resume(null, 'retained', OWNER));
         });
 
+        test('returns null for a shared lock, which it would otherwise make exclusive', async () => {
+            await lock.acquire(null, 'shared', { owner: OWNER, mode: 'shared' });
+            assert.isNull(await rival.resume(null, 'shared', OWNER));
+        });
+
         test('returns null for a lock that was already resumed', async () => {
             const resumed = await resume();
             assert.isNull(await lock.resume(null, 'key', OWNER));

@@ -154,6 +154,13 @@ suite('A restart with options.grace_period', () => {
         assert.match(String(signal.reason), /no longer has it/);
     });
 
+    test('a reader loses the lock if the snapshot restores a writer', async () => {
+        const { signal } = await lock.acquire(null, 'key', { mode: 'shared' });
+        const restarted = await restart(({ client }) => client.set('key', 'a writer', 'PX', HOUR));
+        await waitFor(() => signal.aborted);
+        assert.strictEqual(await restarted.client.get('key'), 'a writer');
+    });
+
     test('a wait queue in the snapshot does not displace the holder', async () => {
         const { holderId: waiter } = await lock.acquire(null, 'other', { autoRenew: false });
         await lock.withLock(null, 'key', () => undefined);
