@@ -2,6 +2,7 @@ import { hostname } from 'node:os';
 import { assert } from 'chai';
 import { createClientId, createHolderId, MAX_HOLDER_ID_BYTES, parseHolderId } from '../../src/store/holderId';
 import type { HolderAttributes } from '../../src/store/holderId';
+import { stubTime } from '../support/stubTime';
 
 const REQUESTED_AT = 1_767_225_600_000;
 
@@ -56,6 +57,11 @@ suite('Holder ids', () => {
     });
 
     test('differ for two clients in one process', () => {
+        assert.notStrictEqual(createClientId(), createClientId());
+    });
+
+    test('differ for two clients whose clocks read the same', () => {
+        stubTime({ monotonicNow: () => 0, wallClockNow: () => REQUESTED_AT });
         assert.notStrictEqual(createClientId(), createClientId());
     });
 
