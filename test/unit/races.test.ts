@@ -318,6 +318,22 @@ suite('Races and slow replies', () => {
         await multiKey;
     });
 
+    test('an aborted call leaves no lock if its request runs after the rollback, and the reply is lost', async () => {
+        const [acquire, request] = [store.acquire.bind(store), new Gate()];
+        store.acquire = async (...args) => {
+            await request.opened;
+            await acquire(...args);
+            throw outageError();
+        };
+        const controller = new AbortController();
+        const call = lock.acquire(null, 'key', { signal: controller.signal });
+        controller.abort();
+        await assertRejects(call, 'LOCK_ABORTED');
+        request.open();
+        await lock.close(null);
+        assert.isEmpty((await store.inspect('key')).holderIds);
+    });
+
     test('a call that is aborted while its request is in flight leaves no lock', async () => {
         const [acquire, reply] = [store.acquire.bind(store), new Gate()];
         store.acquire = (...args) => reply.opened.then(() => acquire(...args));

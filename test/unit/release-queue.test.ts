@@ -102,6 +102,15 @@ suite('The release queue of a RedisStore', () => {
         assert.deepEqual(names(), ['release a', 'request b', 'request b']);
     });
 
+    test('repeats a refused transfer after the release that it overtook', async () => {
+        void release('a');
+        const fencingToken = store.transfer('key', 'previous holder', 'b', 1000);
+        await answer(1, false);
+        await answer(0, true);
+        await answer(2, true);
+        assert.isDefined(await fencingToken);
+    });
+
     test('repeats a refused request although the retry of the release that it overtook has finished first', async () => {
         await failToRelease('a');
         const result = request('b', 'a');
