@@ -1,8 +1,6 @@
 import { assert } from 'chai';
 import { MultiKeyPolicy, NO_LIMITS } from '../../src/acquire/MultiKeyPolicy';
 
-const DEFAULT_TIMEOUT_MS = 40_000;
-
 /**
  * Follows a policy on a virtual clock, beside one worker per key that holds its key again and again. The call is the
  * only waiter, so it gets a key at the end of the current hold, and the worker begins a new hold when the call yields.
@@ -12,7 +10,7 @@ const DEFAULT_TIMEOUT_MS = 40_000;
  */
 function timeUntilServed(holdTime: number, firstReleases: Record<string, number>): number {
     const nextRelease = new Map(Object.entries(firstReleases));
-    const policy = new MultiKeyPolicy([...nextRelease.keys()], 0);
+    const policy = new MultiKeyPolicy([...nextRelease.keys()]);
     let now = 0;
     for (;;) {
         const heldKeys: string[] = [];
@@ -22,7 +20,7 @@ function timeUntilServed(holdTime: number, firstReleases: Record<string, number>
             const { until } = policy.limitsFor(key, now);
             now = Math.max(now, Math.min(releaseTime, until));
             if (now < releaseTime) {
-                policy.onTimeLimit(key, now);
+                policy.onTimeLimit(key);
                 break;
             }
             heldKeys.push(key);
@@ -36,7 +34,7 @@ suite('MultiKeyPolicy', () => {
     let policy: MultiKeyPolicy;
 
     setup(() => {
-        policy = new MultiKeyPolicy(['c', 'a', 'b'], 0);
+        policy = new MultiKeyPolicy(['c', 'a', 'b']);
     });
 
     function patienceFor(key: string): number {
@@ -71,7 +69,7 @@ suite('MultiKeyPolicy', () => {
 
     test('never waits through a failure for a further key', () => {
         assert.isFalse(policy.limitsFor('b', 0).waitsThroughFailures);
-        policy.onTimeLimit('b', 100);
+        policy.onTimeLimit('b');
         assert.isFalse(policy.limitsFor('c', 100).waitsThroughFailures);
     });
 
@@ -82,8 +80,8 @@ suite('MultiKeyPolicy', () => {
 
     test('grows 1.5 to 2 times more patient when the patience runs out, by a factor that differs between calls', () => {
         const patiences = Array.from({ length: 100 }, () => {
-            policy = new MultiKeyPolicy(['a', 'b', 'c'], 0);
-            policy.onTimeLimit('b', 100);
+            policy = new MultiKeyPolicy(['a', 'b', 'c']);
+            policy.onTimeLimit('b');
             return patienceFor('c');
         });
         assert.isAtLeast(Math.min(...patiences), 150);
@@ -91,40 +89,35 @@ suite('MultiKeyPolicy', () => {
         assert.isAbove(new Set(patiences).size, 1);
     });
 
-    test('grows about as patient as the call is old, if that is more', () => {
-        policy = new MultiKeyPolicy(['a', 'b', 'c'], 1000);
-        policy.onTimeLimit('b', 9000);
-        assert.isAtLeast(patienceFor('c'), 6000);
-        assert.isAtMost(patienceFor('c'), 8000);
-    });
-
-    test('does not grow more patient than 20 s by its age alone, but goes on growing from there', () => {
-        policy.onTimeLimit('b', 600_000);
-        assert.isAtMost(patienceFor('c'), 20_000);
-        policy.onTimeLimit('c', 700_000);
-        assert.isAbove(patienceFor('a'), 20_000);
+    test('grows three times faster from the third time that the patience runs out', () => {
+        policy = new MultiKeyPolicy(['a', 'b', 'c', 'd', 'e', 'f']);
+        for (const [key, factor] of Object.entries({ b: 1, c: 1, d: 3, e: 3 })) {
+            const before = patienceFor('f');
+            policy.onTimeLimit(key);
+            assert.closeTo(patienceFor('f') / before, 1.75 * factor, 0.25 * factor, key);
+        }
     });
 
     test('waits for a key out of the sorted order only after the patience has run out twice', () => {
-        policy.onTimeLimit('b', 100);
+        policy.onTimeLimit('b');
         assert.isBelow(patienceFor('a'), 0);
-        policy.onTimeLimit('c', 300);
+        policy.onTimeLimit('c');
         assert.isAbove(patienceFor('a'), 0);
     });
 
     test('does not count a single request out of order as patience that has run out', () => {
-        policy.onTimeLimit('b', 100);
+        policy.onTimeLimit('b');
         const patience = patienceFor('c');
-        policy.onTimeLimit('a', 60_000);
+        policy.onTimeLimit('a');
         assert.strictEqual(patienceFor('c'), patience);
         policy.yieldTo('b');
         assert.isBelow(patienceFor('a'), 0);
     });
 
-    test('obtains two keys within the default timeout beside holds of 8 s, however they are staggered', () => {
+    test('obtains two keys within seven holds of 8 s, however they are staggered', () => {
         for (let a = 1; a < 8000; a += 200) {
             for (let b = 2; b < 8000; b += 200) {
-                assert.isBelow(timeUntilServed(8000, { a, b }), DEFAULT_TIMEOUT_MS, `first releases: ${a}, ${b}`);
+                assert.isBelow(timeUntilServed(8000, { a, b }), 7 * 8000, `first releases: ${a}, ${b}`);
             }
         }
     });
