@@ -252,7 +252,7 @@ export const POSTCONDITIONS = {
     }),
 
     'RENEW_ACQUIRED keeps the record of a listed holder': of('RENEW_ACQUIRED', ({ before, after, request }) =>
-        before.members(ACQUIRED_KEY).has(request.holderId)
+        (before.members(ACQUIRED_KEY).get(request.holderId) ?? RETAINED_MARK) !== RETAINED_MARK
             ? after.ttlOf(ACQUIRED_KEY) === Math.max(before.ttlOf(ACQUIRED_KEY), request.ttl)
             : after === before,
     ),

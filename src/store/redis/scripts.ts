@@ -587,10 +587,13 @@ return 1
  * - ARGV[1]: holder id
  * - ARGV[2]: minimum TTL in ms
  *
- * Postcondition: if acquiredKey lists the holder, the key lasts for at least the TTL. Otherwise nothing has changed.
+ * Postcondition: if acquiredKey lists the holder, and not as retained, the key lasts for at least the TTL. Otherwise
+ * nothing has changed.
  */
 export const RENEW_ACQUIRED = defineScript(`
-if not redis.call('zscore', KEYS[1], ARGV[1]) then return 0 end
+local score = redis.call('zscore', KEYS[1], ARGV[1])
+-- A resent request can arrive after the release.
+if not score or tonumber(score) == ${RETAINED_MARK} then return 0 end
 return redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), tonumber(ARGV[2])))
 `);
 
