@@ -4,7 +4,7 @@ import { isTransientError } from '../../src/index';
 import type { AcquireOptions, Lease, LockContext, RedisLock } from '../../src/index';
 import type { InvariantChecker } from './InvariantChecker';
 import type { Claim } from './ReportChecker';
-import { MAX_TTL_MS } from './Simulator';
+import { MAX_CLOCK_DRIFT, MAX_TTL_MS } from './Simulator';
 import type { Simulator, Workload } from './Simulator';
 import type { Machine } from './VirtualTime';
 
@@ -19,16 +19,15 @@ const MULTI_KEY_SHARE: Record<Workload, number> = {
     jobs: 0,
     privateKeys: 0,
     nested: 0.5,
+    deadlocks: 0,
     races: 0,
     saturated: 0.3,
     longHolds: 0,
     brokenKey: 0,
 };
-/** How often a worker tries to resume its lock while the calls fail. */
-const MAX_RESUME_ATTEMPTS = 30;
+/** How often a job is tried while its calls fail. */
+const MAX_JOB_ATTEMPTS = 30;
 const NESTED_METHODS = ['acquire', 'tryAcquire', 'withLock'] as const;
-/** Besides transient errors, a call may end with these when faults are injected. */
-const FAULT_CODES = new Set(['CLOSED', 'LOCK_LOST']);
 /** Several times the initial patience of a multi-key call. */
 const SATURATING_HOLD_MS = 500;
 
@@ -58,6 +57,8 @@ export class Caller {
     readonly #peers: ReadonlyMap<Machine, RedisLock>;
     /** Nested calls that may outlive the call that started them. */
     readonly #nestedCalls: Promise<void>[] = [];
+    /** For each heartbeat that this caller has sent, whether it is still on its way. */
+    readonly #heartbeats: (() => boolean)[] = [];
 
     /** @param peers the lock client of each live machine, including this one */
     constructor(
@@ -83,6 +84,7 @@ export class Caller {
             await time.sleep(random.between(0, 500));
         }
         await Promise.all(this.#nestedCalls);
+        while (this.#heartbeats.some((isPending) => isPending())) await time.sleep(100);
     }
 
     /** Tries the keys once, and again after each error. Resolves to whether it ever got the lock. */
@@ -113,6 +115,21 @@ export class Caller {
         while (!(await this.#completes(hold()))) await this.#simulator.time.sleep(100);
     }
 
+    /** Takes the outer keys, and then the inner key if there is one, and works under them. It never times out. */
+    async workOnce(outerKeys: Request['keys'], innerKey: string | undefined, work: () => Promise<void>): Promise<void> {
+        await this.#open();
+        const hold = (request: Request, callback: (lease: Lease) => Promise<void>): Promise<void> =>
+            this.#callWith('withLock', request, async (lease) => {
+                const section = this.#beginSection(lease, request);
+                await callback(lease);
+                section.finish();
+            });
+        const requestFor = (keys: Request['keys']): Request => this.#request(keys, 1, { timeout: Infinity });
+        await hold(requestFor(outerKeys), (lease) =>
+            innerKey === undefined ? work() : hold({ ...requestFor(innerKey), context: lease }, work),
+        );
+    }
+
     /** Runs a critical section that does nothing but last. */
     #holdFor(
         durationMs: number,
@@ -136,15 +153,12 @@ export class Caller {
 
     /** Reports unexpected errors, and returns false if the operation failed and should be retried. */
     async #completes(operation: Promise<unknown>): Promise<boolean> {
+        const requestedAt = this.#simulator.time.now;
         try {
             await operation;
             return true;
         } catch (error) {
-            const code = errorCode(error);
-            if (code === 'LOCK_TIMEOUT' || code === 'LOCK_ABORTED') return true;
-            if (this.#simulator.faultLevel === 'none' || !(isTransientError(error) || FAULT_CODES.has(code))) {
-                this.#checker.reportViolation(`unexpected ${(error as Error).stack}`);
-            }
+            this.#checker.checkError(error, requestedAt);
             return false;
         }
     }
@@ -168,6 +182,7 @@ export class Caller {
         time.trace(time.machine?.name, method, request.keys, JSON.stringify(request.options));
         if (method === 'campaign') return this.#withClaim(request, () => this.#campaign(request));
         if (method === 'reuse') return this.#reusePrivateKey(request.limit);
+        if (method === 'edit') return this.#edit();
         if (method === 'resume') return this.#handOver();
         if (method === 'ILock') {
             // Every operation has its own context object, but they all share one trace id.
@@ -180,10 +195,11 @@ export class Caller {
         return this.#callWith(method, request, (lease) => this.#criticalSection(lease, request));
     }
 
-    #randomOperation(): (typeof OPERATIONS)[number] | 'reuse' {
+    #randomOperation(): (typeof OPERATIONS)[number] | 'reuse' | 'edit' {
         const { random, servers, workload } = this.#simulator;
         const canResume = servers.length === 1;
         if (workload === 'privateKeys' && random.chance(0.7)) return 'reuse';
+        if (this.#simulator.hasHeartbeats && random.chance(0.15)) return 'edit';
         if (workload === 'jobs' && canResume && random.chance(0.6)) return 'resume';
         return random.pick(OPERATIONS.filter((name) => name !== 'resume' || canResume));
     }
@@ -260,7 +276,10 @@ export class Caller {
         if (!(await lease.release()) && wasHeld) this.#checker.reports.checkLoss(lease);
     }
 
-    #withClaim<T>({ context, keys, options, requestedAt }: Request, call: (claim: Claim) => Promise<T>): Promise<T> {
+    /** Runs a call under a claim. A timeout or an abort that the request has asked for counts as a regular end. */
+    #withClaim({ context, keys, options, requestedAt }: Request, call: (claim: Claim) => Promise<void>): Promise<void> {
+        const { reports } = this.#checker;
+        const { maxWaiters = Infinity, signal, timeout = Infinity } = options;
         const terms = {
             keys: [keys].flat(),
             traceId: traceIdOf(context),
@@ -268,7 +287,15 @@ export class Caller {
             isResumption: false,
             requestedAt,
         };
-        return this.#checker.reports.withClaim(terms, call);
+        const mayTimeOut = (): boolean =>
+            maxWaiters < Infinity || this.#simulator.time.now >= requestedAt + timeout * (1 - MAX_CLOCK_DRIFT);
+        return reports.withClaim(terms, (claim) =>
+            call(claim).catch((error: unknown) => {
+                const code = errorCode(error);
+                if (code === 'LOCK_TIMEOUT' && mayTimeOut()) reports.checkContention(claim);
+                else if (code !== 'LOCK_ABORTED' || !signal?.aborted) throw error;
+            }),
+        );
     }
 
     async #campaign(request: Request): Promise<void> {
@@ -330,6 +357,43 @@ export class Caller {
         }
     }
 
+    /** Keeps a lock beyond the end of its lease with heartbeats, as an editor does, and then releases it by its owner. */
+    #edit(): Promise<void> {
+        const { random, time } = this.#simulator;
+        const [key, owner, ttl] = [random.pick(KEYS), `editor${random.next()}`, random.pick([200, 500])];
+        const request = this.#request(key, 1, { owner, autoRenew: false, timeout: Infinity, ttl });
+        return this.#withClaim(request, async () => {
+            const lease = await this.#waitFor(request, this.#lock.acquire(request.context, key, request.options));
+            const section = this.#beginSection(lease, request);
+            let renewedUntil = 0;
+            section.handles.push({ isHeld: () => time.now < renewedUntil });
+            for (let count = random.between(1, 4); count > 0; count -= 1) {
+                this.#sendHeartbeat(key, owner, 0, (until) => (renewedUntil = Math.max(renewedUntil, until)));
+                await time.sleep(random.between(0, 300));
+            }
+            section.finish();
+            this.#checker.reports.dispossess(lease.holderId);
+            const release = (): Promise<boolean> =>
+                this.#open().then(() => this.#lock.forceRelease(null, key, { owner }));
+            while (!(await this.#completes(release()))) await time.sleep(100);
+        });
+    }
+
+    /**
+     * Renews a lock by its owner, on a random machine.
+     * @param onRenewed receives the time until which the lock is now promised to last
+     */
+    #sendHeartbeat(key: string, owner: string, delayMs: number, onRenewed?: (until: number) => unknown): void {
+        const { random, time } = this.#simulator;
+        const renew = async (lock: RedisLock): Promise<void> => {
+            const renewal = { key, owner, ttl: random.pick(TTLS_MS), requestedAt: time.now };
+            if (!(await lock.renew(null, key, owner, renewal.ttl))) return this.#checker.renewals.checkRefusal(renewal);
+            this.#checker.renewals.checkSuccess(renewal);
+            onRenewed?.(renewal.requestedAt + renewal.ttl);
+        };
+        this.#heartbeats.push(this.#deliver(renew, delayMs));
+    }
+
     /** Takes a lock for a job, and delivers that job twice. At most one delivery may resume the lock. */
     #handOver(): Promise<void> {
         const { random } = this.#simulator;
@@ -388,25 +452,30 @@ export class Caller {
      * Starts a job on a random machine, which retries it after an error.
      * @returns a function that tells whether it is still running
      */
-    #deliver(job: (lock: RedisLock) => Promise<void>): () => boolean {
+    #deliver(job: (lock: RedisLock) => Promise<void>, delayMs = 0): () => boolean {
         const { random, time } = this.#simulator;
         const openPeers = [...this.#peers].filter(([, lock]) => lock.isOpen());
         if (openPeers.length === 0) return () => false;
         const [machine, lock] = random.pick(openPeers);
         let isDone = false;
         const work = async (): Promise<void> => {
-            for (let attempt = 0; attempt < MAX_RESUME_ATTEMPTS && lock.isOpen(); attempt += 1) {
+            for (let attempt = 0; attempt < MAX_JOB_ATTEMPTS && lock.isOpen(); attempt += 1) {
                 if (await this.#completes(job(lock))) return;
                 await time.sleep(random.pick([1, 100]));
             }
         };
         const start = (): void => void work().then(() => (isDone = true));
-        time.after(random.pick([0, random.between(0, 100)]), start, machine);
+        time.after(delayMs + random.pick([0, random.between(0, 100)]), start, machine);
         return () => !isDone && !machine.isDead;
     }
 
     #beginSection(lease: Lease, { limit, options, requestedAt }: Request): Section {
-        const { autoRenew = true, minHoldTime = 0 } = options;
+        const { hasHeartbeats, random } = this.#simulator;
+        const { autoRenew = true, minHoldTime = 0, owner } = options;
+        // Whatever the kind of lock, these meet its holder at work, its release, or the holders that follow.
+        if (hasHeartbeats && owner !== undefined) {
+            for (const delayMs of [0, random.between(0, 400)]) this.#sendHeartbeat(lease.key, owner, delayMs);
+        }
         this.#checker.reports.watch(lease, minHoldTime);
         const handles: Section['handles'] = [lease];
         const isHeld = (): boolean => handles.some((handle) => handle.isHeld());
@@ -427,7 +496,7 @@ export class Caller {
         const maxPauseMs = random.pick([0, 200]);
         await time.sleep(random.between(0, maxPauseMs));
         // If the renewal fails, the previous deadline still applies.
-        if (random.chance(0.2)) await lease.renew(random.pick(TTLS_MS)).catch(() => undefined);
+        if (random.chance(0.2)) await this.#completes(lease.renew(random.pick(TTLS_MS)));
         // Only the client that issued a lease recognizes it, and a resumed one may come from another machine.
         const canNest = time.machine !== null && this.#peers.get(time.machine) === this.#lock;
         const nestedCall =
@@ -441,8 +510,8 @@ export class Caller {
             await new Promise((resolve) => lease.signal.addEventListener('abort', resolve));
         }
         await time.sleep(random.between(0, maxPauseMs));
-        // This renewal is still in flight when the caller releases.
-        if (random.chance(0.3)) lease.renew(MAX_TTL_MS).catch(() => undefined);
+        // This renewal is still in flight when the caller releases, so it may find the lease ended.
+        if (random.chance(0.3)) void this.#completes(lease.renew(MAX_TTL_MS).catch(ignoreLoss));
         if (nestedCall === undefined) section.finish();
         else this.#nestedCalls.push(nestedCall.then(() => section.finish()));
     }
@@ -510,6 +579,10 @@ export class Caller {
             if (isAcquired || isContextObject(context)) await this.#lock.releaseLock(context, key);
         }
     }
+}
+
+function ignoreLoss(error: unknown): void {
+    if (errorCode(error) !== 'LOCK_LOST') throw error;
 }
 
 function limitOptions(limit: number): Pick<AcquireOptions, 'mode' | 'permits'> {

@@ -1,3 +1,4 @@
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { FakeRedis } from './FakeRedis';
 import type { Reply } from './lua';
 import type { ReplicationLink } from './ReplicationLink';
@@ -82,6 +83,12 @@ export class FakeServer {
         this.#time = time;
         this.machine = new Machine(name, 1, clockSkewMs);
         this.redis = new FakeRedis(() => Math.floor((time.now + clockSkewMs) * 1000));
+    }
+
+    /** A reservation's score is its negated expiry time, and it still exists during that millisecond. */
+    hasReservation(key: string, holderId: string): boolean {
+        const expiresAt = -Number(this.redis.call('zscore', scriptKeysFor(key)[1], holderId));
+        return expiresAt >= Math.floor(this.#time.now + this.machine.clockSkewMs);
     }
 
     /** Executes WAIT. */

@@ -1,9 +1,12 @@
-import { isLockError } from '../../src/index';
+import { errorCode } from '../../src/errors';
+import { isLockError, isTransientError } from '../../src/index';
 import type { Lease } from '../../src/index';
 import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { Ledger } from './Ledger';
 import { ProgressChecker } from './ProgressChecker';
+import { RenewalChecker } from './RenewalChecker';
 import { ReportChecker } from './ReportChecker';
+import { MAX_CLOCK_DRIFT, RELEASE_RECOVERY_MS, WAIT_RECOVERY_MS } from './Simulator';
 import type { Simulator } from './Simulator';
 import type { Machine } from './VirtualTime';
 
@@ -28,11 +31,11 @@ interface Hold extends Grant {
     endedAt: number;
 }
 
-/** The time within which a release takes effect, including its retries. */
-const RELEASE_BOUND_MS = 1500;
+/** A call that is refused has joined the wait queue after a few round trips, even if its client must subscribe first. */
+const JOIN_MS = 20;
 
-/** The largest offset between a server clock and true time. */
-const MAX_SERVER_SKEW_MS = 5;
+/** Holders that get a shared lock together claim it in any order, within a round trip and the offset of the clocks. */
+const JOINT_CLAIM_MS = 11;
 
 /** Checks the safety and fairness of every grant, and records the first violation of any checker. */
 export class InvariantChecker {
@@ -41,9 +44,14 @@ export class InvariantChecker {
     handoffCount = 0;
     readonly ledger: Ledger;
     readonly reports: ReportChecker;
+    readonly renewals: RenewalChecker;
     readonly progress: ProgressChecker;
     /** Grants with a fencing token up to this value may have been revoked without their holder's knowledge. */
     #revokedUpTo = 0;
+    /** The same for the grants of one key. */
+    readonly #keyRevokedUpTo = new Map<string, number>();
+    /** The holders that `forceRelease` has been asked to remove, and since when each is known to have had its key. */
+    readonly #forcedReleases: { readonly key: string; readonly holderId: string; readonly seenAt: number }[] = [];
     /** The grace period after the most recent restart. */
     #gracePeriod = { startsAt: 0, endsAt: 0 };
     readonly #simulator: Simulator;
@@ -54,6 +62,7 @@ export class InvariantChecker {
         this.ledger = new Ledger(simulator.time);
         const reportViolation = (message: string): void => this.reportViolation(message);
         this.reports = new ReportChecker(simulator, this.ledger, reportViolation);
+        this.renewals = new RenewalChecker(simulator, this.ledger, reportViolation);
         const history = { ledger: this.ledger, claims: this.reports.claims, holds: this.#holds };
         this.progress = new ProgressChecker(simulator, history, reportViolation);
     }
@@ -66,9 +75,32 @@ export class InvariantChecker {
         this.violation ??= message;
     }
 
+    /** Checks that a call of the current machine had a reason to fail with this error. */
+    checkError(error: unknown, requestedAt: number): void {
+        const { faultLevel, machines } = this.#simulator;
+        const code = errorCode(error);
+        const isExplained =
+            (isTransientError(error) && this.#simulator.wasDisturbedSince(requestedAt)) ||
+            (code === 'CLOSED' && machines.some(({ closedAt }) => closedAt > 0)) ||
+            // Whether the lease was rightly lost is checked where it ends.
+            (code === 'LOCK_LOST' && faultLevel !== 'none');
+        if (!isExplained) this.reportViolation(`unexpected ${(error as Error).stack}`);
+    }
+
+    /** Exempts one holder from mutual exclusion, because `forceRelease` does not wait for it. */
+    recordForcedRelease(key: string, holderId: string): void {
+        this.#forcedReleases.push({ key, holderId, seenAt: this.#simulator.time.now });
+        this.reports.dispossess(holderId);
+    }
+
     /** Exempts all grants so far from mutual exclusion, after a fault that the lock does not claim to survive. */
     revokeGrants(): void {
-        this.#revokedUpTo = (this.#simulator.time.now + MAX_SERVER_SKEW_MS) * 1000;
+        this.#revokedUpTo = this.#simulator.time.now * 1000;
+    }
+
+    /** As {@link revokeGrants}, for one key. */
+    revokeGrantsOf(key: string): void {
+        this.#keyRevokedUpTo.set(key, this.#simulator.time.now * 1000);
     }
 
     /** Exempts all grants, including future ones, until the next call of {@link revokeGrants}. */
@@ -102,9 +134,9 @@ export class InvariantChecker {
         this.#holds.push(hold);
         const receivedAt = time.now;
         return () => {
-            hold.endedAt = Math.max(time.now, receivedAt + minHoldTime * 1.02);
+            hold.endedAt = Math.max(time.now, receivedAt + minHoldTime * (1 + MAX_CLOCK_DRIFT));
             this.#checkNotLost(hold);
-            time.at(hold.endedAt + RELEASE_BOUND_MS, () => this.#checkReleased(hold), null);
+            time.at(hold.endedAt + RELEASE_RECOVERY_MS, () => this.#checkReleased(hold), null);
         };
     }
 
@@ -123,20 +155,36 @@ export class InvariantChecker {
         }
     }
 
-    /** Without a fencing token, assume the earliest possible time of the grant. */
-    #isRevoked({ requestedAt, fencingToken = requestedAt * 1000 }: Grant): boolean {
-        return fencingToken <= this.#revokedUpTo;
+    #isRevoked(grant: Grant): boolean {
+        // Without a fencing token, assume the earliest possible time of the grant.
+        const { key, requestedAt, fencingToken = requestedAt * 1000 } = grant;
+        const revokedUpTo = Math.max(this.#revokedUpTo, this.#keyRevokedUpTo.get(key) ?? 0);
+        return fencingToken <= revokedUpTo || this.#wasForciblyReleased(grant);
+    }
+
+    /** The `ILock` methods do not expose the holder id, so any of their calls that had begun can be the one. */
+    #wasForciblyReleased({ key, lease, requestedAt }: Grant): boolean {
+        return this.#forcedReleases.some((forced) =>
+            lease === undefined
+                ? forced.key === key && requestedAt < forced.seenAt
+                : forced.holderId === lease.holderId,
+        );
     }
 
     /** Checks the fencing token and `minHoldTime` against all earlier holds that exclude this one. */
     #checkSuccession(grant: Grant, grantedAtUs: number, earlierHolds: readonly Hold[]): void {
+        const { servers, time } = this.#simulator;
         const { fencingToken = Infinity, key } = grant;
-        for (const { minHoldTime = 0, fencingToken: earlierToken = 0, limit } of earlierHolds) {
+        const isRedlock = servers.length > 1;
+        for (const earlier of earlierHolds) {
+            const { minHoldTime = 0, fencingToken: earlierToken = 0, limit, requestedAt } = earlier;
             if (Math.min(grant.limit, limit) > 1) continue;
+            // `forceRelease` does not wait for the clocks of the other nodes.
+            if (isRedlock && this.#wasForciblyReleased(earlier)) continue;
             if (earlierToken >= fencingToken) this.reportViolation(`the fencing token of lock ${key} did not increase`);
-            // Allow for clock drift. Redlock nodes grant at different times, so their tokens do not date the grant.
-            const isEarly = this.#simulator.servers.length === 1 && grantedAtUs < earlierToken + minHoldTime * 980;
-            if (isEarly && earlierToken > this.#revokedUpTo) {
+            // Redlock nodes grant at different times, so their tokens do not date the grant.
+            const maxElapsedMs = isRedlock ? time.now - requestedAt : (grantedAtUs - earlierToken) / 1000;
+            if (maxElapsedMs < minHoldTime * (1 - MAX_CLOCK_DRIFT) && !this.#isRevoked(earlier)) {
                 this.reportViolation(`lock ${key} was granted before minHoldTime had elapsed`);
             }
         }
@@ -161,21 +209,33 @@ export class InvariantChecker {
         }
     }
 
-    #checkFairness({ key, lease, requestedAt }: Grant, grantedAtUs: number, earlierHolds: readonly Hold[]): void {
+    #checkFairness(
+        { key, lease, limit, requestedAt }: Grant,
+        grantedAtUs: number,
+        earlierHolds: readonly Hold[],
+    ): void {
         // A multi-key call queues for one key at a time, so later callers can overtake it on the others.
-        if (this.#simulator.faultLevel !== 'none' || (lease?.keys.length ?? 1) > 1) return;
-        // A client subscribes before it first joins a queue, and shared holders claim a joint handoff in any order.
-        const hasOvertaken = (hold: Hold): boolean =>
-            hold.requestedAt > requestedAt + 50 && (hold.fencingToken ?? Infinity) < grantedAtUs - 11_000;
+        if ((lease?.keys.length ?? 1) > 1) return;
+        // A fault can reorder the calls, until the waiters have polled again.
+        if (requestedAt < this.#simulator.disturbedUntil + WAIT_RECOVERY_MS) return;
+        const hasPlaceAt = Math.min(
+            requestedAt + JOIN_MS,
+            lease ? this.ledger.joinedQueueAt(lease.holderId) : Infinity,
+        );
+        const hasOvertaken = (hold: Hold): boolean => {
+            const marginUs = Math.min(limit, hold.limit) > 1 ? JOINT_CLAIM_MS * 1000 : 0;
+            return hold.requestedAt > hasPlaceAt && (hold.fencingToken ?? Infinity) < grantedAtUs - marginUs;
+        };
         if (earlierHolds.some(hasOvertaken)) this.reportViolation(`lock ${key} was not granted in FIFO order`);
     }
 
     #checkNotLost(hold: Hold): void {
-        const { autoRenew, key, lease } = hold;
-        if (this.#simulator.isDisruptive || this.#isRevoked(hold) || wasClientStopped(hold)) return;
+        const { autoRenew, key, lease, requestedAt } = hold;
+        if (lease === undefined || !autoRenew || this.#isRevoked(hold) || wasClientStopped(hold)) return;
         // A lease must outlast the reconnect delay, which backs off to 1 s if the server restarts repeatedly.
         const minimumTtl = this.#simulator.restartCount > 1 ? 2000 : 500;
-        if (lease === undefined || !autoRenew || lease.ttl < minimumTtl) return;
+        const mustSurviveFaults = !this.#simulator.isDisruptive && lease.ttl >= minimumTtl;
+        if (!mustSurviveFaults && this.#simulator.wasDisturbedSince(requestedAt)) return;
         const isLost = !lease.isHeld() && isLockError(lease.signal.reason, 'LOCK_LOST');
         if (isLost) this.reportViolation(`lock ${key} was lost despite automatic renewal`);
     }
@@ -183,6 +243,7 @@ export class InvariantChecker {
     /** Catches a renewal that arrives after the release, and reclaims or extends the lock. */
     #checkReleased(hold: Hold): void {
         const { key, lease } = hold;
+        // ProgressChecker judges a release that may have been held up by an outage.
         if (this.#simulator.isDisruptive || lease === undefined || wasClientStopped(hold)) return;
         const [, , holdersKey] = scriptKeysFor(key);
         for (const { redis } of this.#simulator.servers) {

@@ -1,3 +1,4 @@
+import { parseHolderId } from '../../src/store/holderId';
 import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { SHARED_VALUE } from '../../src/store/redis/scripts';
 import type { FakeServer, ScriptCall, ServerObserver } from './FakeServer';
@@ -6,13 +7,19 @@ import type { Machine, VirtualTime } from './VirtualTime';
 /** An uninterrupted period during which a server had a key held or reserved under one holder id. In true time. */
 export interface Tenure {
     readonly holderId: string;
+    /** What the holder id says. Undefined for a foreign lock. */
+    readonly holder: ReturnType<typeof parseHolderId>;
     readonly startedAt: number;
+    /** When the holder id got the lock itself. Infinity while it has only a reservation. */
+    grantedAt: number;
     /** The expiry, while the tenure lasts. */
     endsAt: number;
-    /** Whether a release for this holder id found the key. */
-    wasReleased: boolean;
-    /** Whether the server lost the key, or an extension of it. */
-    wasLost: boolean;
+    /** When a release for this holder id first found the key, or Infinity. */
+    releasedAt: number;
+    /** When `RedisLock.renew` last changed the expiry, if it has. */
+    renewedByOwnerAt?: number;
+    /** If the server has lost the key or an extension of it, the latest expiry that it has forgotten. Otherwise 0. */
+    lostExpiry: number;
 }
 
 /** What has happened on one server. */
@@ -40,6 +47,8 @@ export class Ledger implements ServerObserver {
     readonly #splitHolderIds = new Set<string>();
     /** By holder id and key. */
     readonly #lastPolls = new Map<string, { readonly call: ScriptCall; readonly ranAt: number }>();
+    /** By holder id. */
+    readonly #firstPollTimes = new Map<string | undefined, number>();
 
     constructor(time: VirtualTime) {
         this.#time = time;
@@ -74,6 +83,11 @@ export class Ledger implements ServerObserver {
         return poll !== undefined && fencingToken > poll.ranAt * 1000 + 1 ? poll.call : undefined;
     }
 
+    /** When a holder id first asked to join a wait queue, or Infinity. */
+    joinedQueueAt(holderId: string): number {
+        return this.#firstPollTimes.get(holderId) ?? Infinity;
+    }
+
     /** The servers that have run a script for the machine since that time. */
     serversOf(machine: Machine | null, since: number): FakeServer[] {
         const hasServed = ({ clients }: ServerRecord): boolean => (clients.get(machine)?.servedAt ?? 0) >= since;
@@ -87,16 +101,23 @@ export class Ledger implements ServerObserver {
         clients.set(socket.machine, { servedAt: this.#time.now, connectedAt });
         if (script === 'ACQUIRE' && args[3]) this.#lastPolls.set(`${args[0]} ${key}`, { call, ranAt: this.#time.now });
         else if (script === 'ACQUIRE') this.#lastPolls.delete(`${args[0]} ${key}`);
+        if (script === 'ACQUIRE' && args[2] && !this.#firstPollTimes.has(args[0]))
+            this.#firstPollTimes.set(args[0], this.#time.now);
         if (script === 'RELEASE') {
             // As for the script, a key in its last millisecond is no longer held.
             const isHeld = ({ endsAt, holderId }: Tenure): boolean =>
                 holderId === args[0] && endsAt > this.#time.now + 1;
-            for (const tenure of this.tenures(server, key).filter(isHeld)) tenure.wasReleased = true;
+            for (const tenure of this.tenures(server, key).filter(isHeld))
+                tenure.releasedAt = Math.min(tenure.releasedAt, this.#time.now);
         } else if (socket.wasBroken && socket.openedAt < connectedAt) {
             this.overtakenCalls.push(call);
             for (const holderId of holderIdsOf(call)) strays.add(holderId);
         }
+        const expiries = new Map(this.currentTenures(server, key).map((tenure) => [tenure, tenure.endsAt]));
         this.update(server, key);
+        for (const tenure of script === 'RENEW_BY_OWNER' ? this.currentTenures(server, key) : []) {
+            if (tenure.endsAt !== expiries.get(tenure)) tenure.renewedByOwnerAt = this.#time.now;
+        }
         if (server !== this.#failover?.deposed || server.redis.isReplica) return;
         for (const holderId of holderIdsOf(call)) {
             this.#splitHolderIds.add(holderId);
@@ -119,9 +140,9 @@ export class Ledger implements ServerObserver {
             const restored = this.#readHolders(server, key);
             for (const tenure of this.currentTenures(server, key)) {
                 const restoredExpiry = restored.get(tenure.holderId) ?? 0;
-                tenure.wasLost ||= restoredExpiry < tenure.endsAt;
+                if (restoredExpiry < tenure.endsAt) tenure.lostExpiry = Math.max(tenure.lostExpiry, tenure.endsAt);
                 // A release that retains the lock only shortens it, and that can be undone too.
-                if (!tenure.wasReleased || restoredExpiry <= tenure.endsAt) restored.delete(tenure.holderId);
+                if (tenure.releasedAt === Infinity || restoredExpiry <= tenure.endsAt) restored.delete(tenure.holderId);
             }
             // Old data brings back holders and waiters whose releases have already been confirmed.
             const waiters = server.redis.call('zrange', scriptKeysFor(key)[1], '0', '-1') as string[];
@@ -142,7 +163,19 @@ export class Ledger implements ServerObserver {
         const history = tenures.get(key) ?? [];
         tenures.set(key, history);
         for (const [holderId, endsAt] of expiries) {
-            history.push({ holderId, startedAt: now, endsAt, wasReleased: false, wasLost: false });
+            history.push({
+                holderId,
+                holder: parseHolderId(holderId),
+                startedAt: now,
+                grantedAt: Infinity,
+                endsAt,
+                releasedAt: Infinity,
+                lostExpiry: 0,
+            });
+        }
+        for (const tenure of this.currentTenures(server, key)) {
+            // Old data can turn a lock back into a reservation.
+            tenure.grantedAt = server.hasReservation(key, tenure.holderId) ? Infinity : Math.min(tenure.grantedAt, now);
         }
     }
 

@@ -1,3 +1,4 @@
+import { errorCode } from '../../src/errors';
 import type { RedisLock } from '../../src/index';
 import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { parseHolderId } from '../../src/store/holderId';
@@ -20,9 +21,6 @@ interface Target {
 }
 
 type Faults = Record<string, (target: Target) => unknown>;
-
-/** The longest time for which an unanswered request can still be in flight. */
-const MAX_REQUEST_DELAY_MS = 5000;
 
 const TRANSIENT_REPLIES = ['ERR internal error', 'LOADING Redis is loading', 'MOVED 1 server9:6379'];
 
@@ -120,7 +118,7 @@ export class Nemesis {
         // The callers open the client again.
         close: ({ lock, machine }) => this.#simulator.time.after(0, () => void this.#close(lock, machine), machine),
         forceRelease: ({ key, lock, machine }) =>
-            this.#simulator.time.after(0, () => void this.#forceRelease(lock, key).catch(() => undefined), machine),
+            this.#simulator.time.after(0, () => void this.#forceRelease(lock, key), machine),
         dropRelease: ({ server }) => this.#dropNextRelease(server),
         flushScripts: ({ server }) => server.redis.call('script', 'flush'),
         delayBriefly: ({ machine }) => this.#simulator.delay(machine, 'replies', 50),
@@ -284,7 +282,7 @@ export class Nemesis {
         server.redis.call('del', key);
         server.machine.disturb(this.#simulator.time.now);
         this.#checker.ledger.onDataReplaced(server);
-        this.#checker.revokeGrants();
+        this.#checker.revokeGrantsOf(key);
     }
 
     /** Restarts all servers, together or one after another, with no data or with a stale snapshot. */
@@ -310,14 +308,16 @@ export class Nemesis {
     }
 
     async #forceRelease(lock: RedisLock, key: string): Promise<void> {
-        const [holder] = (await lock.inspect(null, key)).holders;
-        if (holder === undefined || holder.foreign) return;
-        // The release can take effect at any time until its reply arrives, or even later if the request fails.
-        this.#checker.beginRevocation();
-        this.#checker.reports.dispossess(holder.holderId);
-        const revoke = (): void => this.#checker.revokeGrants();
-        const released = lock.forceRelease(null, key, { holderId: holder.holderId });
-        await released.then(revoke, () => this.#simulator.time.after(MAX_REQUEST_DELAY_MS, revoke, null));
+        const requestedAt = this.#simulator.time.now;
+        try {
+            const [holder] = (await lock.inspect(null, key)).holders;
+            if (holder === undefined || holder.foreign) return;
+            this.#checker.recordForcedRelease(key, holder.holderId);
+            await lock.forceRelease(null, key, { holderId: holder.holderId });
+        } catch (error) {
+            // The fault can come before the first caller has opened the client.
+            if (errorCode(error) !== 'NOT_OPENED') this.#checker.checkError(error, requestedAt);
+        }
     }
 
     /** Acts as another lock library, which acquires with SET NX and releases with compare-and-delete. */

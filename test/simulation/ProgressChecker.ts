@@ -4,6 +4,7 @@ import { parseHolderId } from '../../src/store/holderId';
 import type { FakeServer } from './FakeServer';
 import type { Ledger, Tenure } from './Ledger';
 import type { Claim } from './ReportChecker';
+import { MAX_CLOCK_DRIFT, RELEASE_RECOVERY_MS, WAIT_RECOVERY_MS } from './Simulator';
 import type { Simulator } from './Simulator';
 import type { Machine } from './VirtualTime';
 
@@ -39,37 +40,46 @@ const CHECK_INTERVAL_MS = 100;
 /** Without faults, a free key reaches its waiter and a release takes effect within this time. */
 const PROMPT_MS = 200;
 
-/** After a fault, a client reconnects within 1 s, and retries its releases 200 ms later. */
-const RELEASE_RECOVERY_MS = 1500;
-
-/** After a fault, a waiter may have missed its notification, and polls within 2 s, plus 10 ms for each position. */
-const WAIT_RECOVERY_MS = 2500;
-
-/** For how long a multi-key call at first keeps a key unused. Later that grows, by at most the time it has waited. */
+/** For how long a multi-key call at first keeps a key unused. */
 const INITIAL_PATIENCE_MS = 100;
 
-/*
+/**
+ * Beside callers that nest the keys in reverse order, the keys stand idle for no longer than this, except once after a
+ * slow hold. docs/design.md states this bound. It does not follow from the rule for the patience, but is the purpose of
+ * that rule, and so must stay when the rule changes.
+ */
+const MAX_USUAL_STALL_MS = 3000;
+
+/** The patience of a multi-key call after it has run out this many times, as docs/design.md states it. */
+function patienceAfter(expiries: number): { readonly min: number; readonly max: number } {
+    const base = INITIAL_PATIENCE_MS * 3 ** Math.max(0, expiries - 2);
+    return { min: base * 1.5 ** expiries, max: base * 2 ** expiries };
+}
+
+/**
  * The bounds on the wait of a call for two keys. They follow from the rules of MultiKeyPolicy, as follows.
  *
  * They count from the moment at which no earlier call is waiting any more. From then on, the call is the first in every
  * queue that it joins, so it gets any one key as soon as the current holders have left. Call the longest time that this
  * takes a "turn": it is the longest hold that the call meets, plus the time to pass the key on.
  *
- * An attempt waits for one key and then for the other, so it lasts at most two turns. It can fail in only two ways:
+ * An attempt waits for at most a turn for its first key. It can then end in only three ways:
  *
- * - The patience runs out, which is possible only while it is shorter than a turn. The patience then becomes at least
- *   3/4 of the time waited so far: half of that time, multiplied by at least 1.5.
- * - The further key is out of order, and the call does not wait for it. Such an attempt lasts at most one turn. It
- *   happens at most once before the first expiry of the patience, once after it, and never after the second.
- *
- * So once the call has waited for 4/3 of a turn, its next expiry raises the patience to a whole turn, and is its last.
- * At worst, it then gives up its keys three more times: out of order, at that expiry, and out of order again. The wait is
- * longest if the first expiry comes just too early, and is followed by an attempt out of order (one turn), an attempt
- * that expires (two turns), and the attempt that succeeds (two turns).
+ * - The further key is out of order, and the call yields at once. That happens at most once before the first expiry of
+ *   the patience, once after it, and never after the second.
+ * - The patience runs out, which is possible only while it is shorter than a turn. The call yields most often if it
+ *   begins with the initial patience, and if that grows as slowly as it can.
+ * - The call gets the further key, after at most another turn.
  */
-const TURNS_UNTIL_PATIENCE_SUFFICES = 4 / 3;
-const MAX_LATER_YIELDS = 3;
-const MAX_TURNS = TURNS_UNTIL_PATIENCE_SUFFICES + 5;
+function multiKeyBounds(turnMs: number): { readonly yields: number; readonly waitMs: number } {
+    const yieldsOutOfOrder = 2;
+    let waitMs = (yieldsOutOfOrder + 2) * turnMs;
+    let expiries = 0;
+    for (; patienceAfter(expiries).min < turnMs; expiries += 1) {
+        waitMs += turnMs + Math.min(patienceAfter(expiries).max, turnMs);
+    }
+    return { yields: yieldsOutOfOrder + expiries, waitMs };
+}
 
 /**
  * Checks that the lock makes progress, at every fault level, whenever the faults so far have healed:
@@ -78,7 +88,9 @@ const MAX_TURNS = TURNS_UNTIL_PATIENCE_SUFFICES + 5;
  * 2. A call that waits gets the lock soon after it could have had it. This covers calls that go on to time out, and
  *    candidates, so an election with a live candidate has a leader.
  * 3. A multi-key call gets its keys within a few holds of other callers, even if the keys are never free together.
- * 4. Of simultaneous tries on a free key, one wins.
+ * 4. A multi-key call keeps a key unused for no longer than its patience, even in a deadlock with a nested call.
+ *    One long deadlock does not lead to another.
+ * 5. Of simultaneous tries on a free key, one wins.
  *
  * One check applies during a fault: a multi-key call does not block its healthy key while its other key fails.
  */
@@ -87,6 +99,7 @@ export class ProgressChecker {
     readonly #history: History;
     readonly #reportViolation: (message: string) => void;
     readonly #waits: Wait[] = [];
+    readonly #longStalls: number[] = [];
 
     constructor(simulator: Simulator, history: History, reportViolation: (message: string) => void) {
         this.#simulator = simulator;
@@ -129,6 +142,14 @@ export class ProgressChecker {
     /** Whether a call for several keys that began before this time is still waiting. */
     hasMultiKeyWaitBefore(time: number): boolean {
         return this.#waits.some((wait) => wait.keys.length > 1 && wait.startedAt < time && isWaiting(wait));
+    }
+
+    /** The keys have stood idle for this long between two holds, in a load with reverse nesting and one slow hold. */
+    checkStall(idleMs: number): void {
+        if (idleMs <= MAX_USUAL_STALL_MS) return;
+        this.#longStalls.push(Math.round(idleMs));
+        if (this.#longStalls.length === 1) return;
+        this.#reportViolation(`one slow hold made the keys stand idle for ${this.#longStalls.join(' and ')} ms`);
     }
 
     /** Every caller of some keys has tried them, and has been told that another has them. */
@@ -187,12 +208,12 @@ export class ProgressChecker {
         const { disturbedUntil, time } = this.#simulator;
         if (time.now < Math.max(wait.startedAt + PROMPT_MS, disturbedUntil + WAIT_RECOVERY_MS)) return;
         if (wait.keys.length > 1) this.#checkMultiKeyWait(wait);
-        const dueTimes = wait.keys.flatMap((key) => [this.#inUseUntil(key, wait) + PROMPT_MS, this.#blockedUntil(key)]);
-        if (time.now <= Math.max(...dueTimes)) return;
+        if (wait.keys.some((key) => time.now <= this.#inUseUntil(key, wait) + PROMPT_MS)) return;
+        if (wait.keys.some((key) => this.#isBlocked(key))) return;
         this.#reportViolation(`lock ${wait.keys.join()} stayed unused while ${wait.machine?.name} was waiting`);
     }
 
-    /** Applies the bounds that are derived above. */
+    /** Applies {@link multiKeyBounds}. */
     #checkMultiKeyWait(wait: Wait): void {
         const { servers, time } = this.#simulator;
         const firstSince = this.#firstInQueuesSince(wait);
@@ -200,26 +221,21 @@ export class ProgressChecker {
         const tenures = servers
             .flatMap((server) => wait.keys.flatMap((key) => this.#history.ledger.tenures(server, key)))
             .filter(({ endsAt }) => endsAt > firstSince);
-        const isOwn = ({ holderId }: Tenure): boolean =>
-            this.#machineOf(holderId) === wait.machine && parseHolderId(holderId)?.traceId === wait.traceId;
+        const isOwn = (tenure: Tenure): boolean => this.#belongsTo(tenure, wait);
         const holdTimes = tenures
             .filter((tenure) => !isOwn(tenure))
             .map(({ endsAt, startedAt }) => Math.min(endsAt, time.now) - Math.max(startedAt, firstSince));
         const longestHold = Math.max(0, ...holdTimes);
-        const turn = longestHold + PROMPT_MS;
-        const lateFrom = firstSince + TURNS_UNTIL_PATIENCE_SUFFICES * turn;
+        const bounds = multiKeyBounds(longestHold + PROMPT_MS);
         // Each attempt has its own holder id.
-        const lateYields = new Set(
-            tenures
-                .filter((tenure) => isOwn(tenure) && tenure.endsAt > lateFrom && tenure.endsAt <= time.now)
-                .map(({ holderId }) => holderId),
+        const yields = new Set(
+            tenures.filter((tenure) => isOwn(tenure) && tenure.endsAt <= time.now).map(({ holderId }) => holderId),
         );
         const waitedMs = time.now - firstSince;
-        if (waitedMs <= MAX_TURNS * turn && lateYields.size <= MAX_LATER_YIELDS) return;
+        if (waitedMs <= bounds.waitMs && yields.size <= bounds.yields) return;
         this.#reportViolation(
             `${wait.machine?.name} has waited ${Math.round(waitedMs)} ms for lock ${wait.keys.join()} beside holds of ` +
-                `at most ${Math.round(longestHold)} ms, and has given up its keys ${lateYields.size} times after it ` +
-                'should have had enough patience',
+                `at most ${Math.round(longestHold)} ms, and has given up its keys ${yields.size} times`,
         );
     }
 
@@ -232,13 +248,15 @@ export class ProgressChecker {
             (other) =>
                 other !== wait && other.startedAt < hasTicketAt && other.keys.some((key) => wait.keys.includes(key)),
         );
+        const firstSince = Math.max(hasTicketAt, ...earlierWaits.map(endOf));
         // A dead waiter stays queued until its reservation has expired, and `resume` passes a lock on without queueing.
         const unlistedTenures = servers.flatMap((server) =>
             wait.keys
                 .flatMap((key) => this.#history.ledger.tenures(server, key))
-                .filter(({ holderId }) => this.#isUnreleasable(holderId, server) || parseHolderId(holderId)?.isResumed),
+                .filter(({ endsAt }) => endsAt > firstSince)
+                .filter(({ holder, holderId }) => this.#isUnreleasable(holderId, server) || holder?.isResumed),
         );
-        return Math.max(hasTicketAt, ...earlierWaits.map(endOf), ...unlistedTenures.map(({ endsAt }) => endsAt));
+        return Math.max(firstSince, ...unlistedTenures.map(({ endsAt }) => endsAt));
     }
 
     /** Until when other callers have used the key, or waited for it, in a way that excludes this one. */
@@ -251,24 +269,46 @@ export class ProgressChecker {
         return Math.max(0, latestFirst[limit - 1] ?? 0, ...exclusiveEnds);
     }
 
-    /** Until when a waiter may rightly be held up by a holder id under which no critical section runs. */
-    #blockedUntil(key: string): number {
-        const { servers } = this.#simulator;
-        const excuseOf = (server: FakeServer, { endsAt, holderId, startedAt }: Tenure): number => {
+    /** Whether a waiter may rightly still be held up by a holder id under which no critical section runs. */
+    #isBlocked(key: string): boolean {
+        const { disturbedUntil, servers, time } = this.#simulator;
+        const excuseOf = (server: FakeServer, tenure: Tenure): number => {
+            const { endsAt, grantedAt, holderId, startedAt } = tenure;
             if (this.#isUnreleasable(holderId, server)) return endsAt + WAIT_RECOVERY_MS;
-            const multiKeyClaim = this.#claimsOf(holderId, key).find(({ keys }) => keys.length > 1);
-            if (multiKeyClaim === undefined) return 0;
-            const patience = INITIAL_PATIENCE_MS + (startedAt - multiKeyClaim.requestedAt);
-            return Math.min(endsAt, startedAt + patience) + PROMPT_MS;
+            const claims = this.#claimsOf(holderId, key);
+            // A waiter that has turned to another Redlock node during a fault stays in that node's queue.
+            const mayBeLeftInQueue =
+                server !== servers[0] &&
+                claims.some(({ requestedAt }) => requestedAt < disturbedUntil + RELEASE_RECOVERY_MS);
+            const reservedUntil = mayBeLeftInQueue && grantedAt > startedAt ? Math.min(grantedAt, endsAt) : 0;
+            const multiKeyClaim = claims.find(({ keys }) => keys.length > 1);
+            const patientUntil = multiKeyClaim ? startedAt + this.#maxPatience(multiKeyClaim, tenure) : 0;
+            return Math.max(reservedUntil, Math.min(endsAt, patientUntil)) + PROMPT_MS;
         };
-        const isRecent = ({ endsAt }: Tenure): boolean => endsAt + WAIT_RECOVERY_MS > this.#simulator.time.now;
-        const excuses = servers.flatMap((server) =>
-            this.#history.ledger
-                .tenures(server, key)
-                .filter(isRecent)
-                .map((tenure) => excuseOf(server, tenure)),
+        const isExcused = (server: FakeServer, tenure: Tenure): boolean =>
+            time.now < tenure.endsAt + WAIT_RECOVERY_MS && time.now <= excuseOf(server, tenure);
+        return servers.some((server) =>
+            this.#history.ledger.tenures(server, key).findLast((tenure) => isExcused(server, tenure)),
         );
-        return Math.max(0, ...excuses);
+    }
+
+    /** The patience that a call can have in the attempt to which a tenure belongs, judging by its earlier attempts. */
+    #maxPatience(claim: Claim, current: Tenure): number {
+        const { disturbedUntil, servers } = this.#simulator;
+        const earlierTenures = servers
+            .flatMap((server) => claim.keys.flatMap((key) => this.#history.ledger.tenures(server, key)))
+            .filter((tenure) => this.#belongsTo(tenure, claim))
+            .filter(({ holderId, startedAt }) => holderId !== current.holderId && startedAt < current.startedAt)
+            .sort((a, b) => a.startedAt - b.startedAt);
+        const expiredAttempts = new Set<string>();
+        for (const { endsAt, holderId, startedAt } of earlierTenures) {
+            // A fault can take the key from a call that goes on waiting.
+            const mayHaveExpired =
+                startedAt < disturbedUntil ||
+                endsAt - startedAt >= patienceAfter(expiredAttempts.size).min * (1 - MAX_CLOCK_DRIFT);
+            if (mayHaveExpired) expiredAttempts.add(holderId);
+        }
+        return patienceAfter(expiredAttempts.size).max * (1 + MAX_CLOCK_DRIFT);
     }
 
     /** The end of the last lease, call or retention to which a holder id can belong. */
@@ -290,7 +330,7 @@ export class ProgressChecker {
         );
     }
 
-    /** Whether no running client can be expected to remove a holder id. These are the only exemptions. */
+    /** Whether no running client can be expected to remove a holder id. */
     #isUnreleasable(holderId: string, server: FakeServer): boolean {
         const machine = this.#machineOf(holderId);
         const holder = parseHolderId(holderId);
@@ -312,6 +352,10 @@ export class ProgressChecker {
         return this.#history.claims.filter(
             (claim) => claim.machine === machine && claim.traceId === traceId && claim.keys.includes(key),
         );
+    }
+
+    #belongsTo({ holder, holderId }: Tenure, { machine, traceId }: Claim | Wait): boolean {
+        return holder?.traceId === traceId && this.#machineOf(holderId) === machine;
     }
 
     /** A holder id starts with the host name. Undefined for a foreign lock. */

@@ -1,6 +1,5 @@
 import { isLockError } from '../../src/index';
 import type { Lease } from '../../src/index';
-import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import type { FakeServer } from './FakeServer';
 import type { Ledger, Tenure } from './Ledger';
 import type { Simulator } from './Simulator';
@@ -26,7 +25,7 @@ interface Deadline {
 }
 
 /** The wall clock and the expiry times of Redis count whole milliseconds. */
-const ROUNDING_MS = 1;
+export const ROUNDING_MS = 1;
 
 /**
  * Checks that what the lock tells its callers is true, by comparing it with the ledger:
@@ -110,7 +109,7 @@ export class ReportChecker {
             if (tenure === undefined || this.#isForfeit(lease, server, key)) return false;
             // A Redlock node that has regained the key may have denied a renewal before.
             if (tenure.startedAt > receivedAt) return false;
-            return tenure.wasReleased || tenure.endsAt > this.#simulator.time.now + ROUNDING_MS;
+            return tenure.releasedAt < Infinity || tenure.endsAt > this.#simulator.time.now + ROUNDING_MS;
         };
         if (lease.keys.every((key) => this.#holdsOnMajority((server) => wasKept(server, key)))) {
             this.#reportViolation(`lock ${lease.keys.join()} was reported as lost, but Redis had kept it`);
@@ -140,8 +139,8 @@ export class ReportChecker {
         // A refusal writes nothing, so not even options.replicas can tell that it comes from a deposed primary.
         if (servers.some((server) => !this.#simulator.servers.includes(server))) return;
         // Without options.replicas, a failover can lose a grant and keep the reservation that preceded it.
-        const hasOnlyReservation = ({ redis }: FakeServer): boolean =>
-            Number(redis.call('zscore', scriptKeysFor(original.key)[1], original.holderId)) < 0;
+        const hasOnlyReservation = (server: FakeServer): boolean =>
+            server.hasReservation(original.key, original.holderId);
         if (this.#simulator.replicas === 0 && servers.some(hasOnlyReservation)) return;
         if (servers.every(isStillHeld) && !this.#hadRival(claim, original.holderId)) {
             this.#reportViolation(`lock ${original.key} could not be resumed, although its owner still had it`);
@@ -171,8 +170,13 @@ export class ReportChecker {
         if (this.#dispossessed.has(lease.holderId)) return;
         const validUntil = this.#simulator.time.now + remaining / (deadline.machine?.clockRate ?? 1);
         for (const key of lease.keys) {
+            // A lease whose key was lost stays valid until its deadline, and longer only if it has reclaimed the key.
+            const wasPromised = ({ endsAt, holderId, lostExpiry }: Tenure): boolean =>
+                holderId === lease.holderId && Math.max(endsAt, lostExpiry) >= validUntil;
             const isCovered = (server: FakeServer): boolean =>
-                (this.#tenureOf(lease, server, key)?.endsAt ?? 0) >= validUntil || this.#isForfeit(lease, server, key);
+                (this.#tenureOf(lease, server, key)?.endsAt ?? 0) >= validUntil ||
+                (this.#isForfeit(lease, server, key) &&
+                    (this.#ledger.isSplit(lease.holderId) || this.#ledger.tenures(server, key).some(wasPromised)));
             if (!this.#holdsOnMajority(isCovered)) {
                 this.#reportViolation(`a lease on lock ${key} is valid for longer than Redis keeps its key`);
             }
@@ -195,14 +199,14 @@ export class ReportChecker {
         if (this.#ledger.isSplit(lease.holderId)) return true;
         return this.#ledger
             .tenures(server, key)
-            .some(({ holderId, wasLost }) => holderId === lease.holderId && wasLost);
+            .some(({ holderId, lostExpiry }) => holderId === lease.holderId && lostExpiry > 0);
     }
 
     /** The same for any lock of an owner, whether it has been resumed or not. */
     #mayHaveForgotten(key: string, owner: string | undefined): boolean {
         const { replicas, servers } = this.#simulator;
-        const isForgotten = ({ holderId, wasLost }: Tenure): boolean =>
-            ownerOf(holderId) === owner && (wasLost || this.#ledger.isSplit(holderId));
+        const isForgotten = ({ holderId, lostExpiry }: Tenure): boolean =>
+            ownerOf(holderId) === owner && (lostExpiry > 0 || this.#ledger.isSplit(holderId));
         return replicas === 0 && servers.some((server) => this.#ledger.tenures(server, key).some(isForgotten));
     }
 

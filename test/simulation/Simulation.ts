@@ -13,8 +13,12 @@ const holderIdModule = require(HOLDER_ID_MODULE_PATH) as object;
 
 const RACE_INTERVAL_MS = 250;
 
+/** Long enough for one slow hold to cause a stall, and for that stall to cause further ones. */
+const DEADLOCKS_DURATION_MS = 40_000;
+const SLOW_HOLD_MS = 8000;
+
 /** In these workloads, the simulation starts each caller with a task. In the others, the callers choose their own. */
-const PLANNED_WORKLOADS: ReadonlySet<Workload> = new Set(['races', 'longHolds', 'brokenKey']);
+const PLANNED_WORKLOADS: ReadonlySet<Workload> = new Set(['deadlocks', 'races', 'longHolds', 'brokenKey']);
 
 export interface Outcome {
     /** The first violation, if there is one. */
@@ -65,6 +69,7 @@ export class Simulation {
             time.after(random.between(0, FAULT_WINDOW_MS), () => nemesis.injectFault(), null);
         }
         if (faultLevel === 'failover') nemesis.planFailover(FAULT_WINDOW_MS);
+        if (workload === 'deadlocks') this.#planDeadlocks();
         if (workload === 'races') this.#planRaces();
         if (workload === 'longHolds') this.#planLongHolds();
         if (workload === 'brokenKey') this.#planBrokenKey();
@@ -72,10 +77,40 @@ export class Simulation {
         const faultsEndAt = faultLevel === 'none' && !PLANNED_WORKLOADS.has(workload) ? 0 : this.#simulator.faultsEndAt;
         const isDone = (): boolean =>
             time.now > faultsEndAt && [...this.#activeCallers.values()].every(({ isDead }) => isDead);
-        await this.#expect(isDone, workload === 'longHolds' ? 240_000 : 60_000, 'a caller never finished');
+        await this.#expect(
+            isDone,
+            workload === 'longHolds' || workload === 'deadlocks' ? 240_000 : 60_000,
+            'a caller never finished',
+        );
         // A lock that was left behind must be noticed before closing the clients excuses it, or it expires.
         const settledAt = this.#checker.progress.nextVerdictAt();
         await this.#expect(() => time.now > settledAt, 60_000, 'the faults never healed');
+    }
+
+    /** Eight callers lock both keys, four lock `a` inside `b`, and two lock only `a`. All but one hold are short. */
+    #planDeadlocks(): void {
+        const { random, time } = this.#simulator;
+        const endsAt = time.now + DEADLOCKS_DURATION_MS;
+        let slowHoldAt = time.now + random.between(1000, 3000);
+        let idleSince = time.now;
+        // Every caller needs `a`, so no two of them work at once.
+        const work = async (): Promise<void> => {
+            this.#checker.progress.checkStall(time.now - idleSince);
+            const isSlow = time.now > slowHoldAt;
+            if (isSlow) slowHoldAt = Infinity;
+            await time.sleep(isSlow ? SLOW_HOLD_MS : random.between(10, 30));
+            idleSince = time.now;
+        };
+        const start = (count: number, outerKeys: string | string[], innerKey?: string): void => {
+            for (let index = 0; index < count; index += 1) {
+                this.#startCaller(...random.pick([...this.#locks]), random.between(0, 100), async (caller) => {
+                    while (time.now < endsAt) await caller.workOnce(outerKeys, innerKey, work);
+                });
+            }
+        };
+        start(8, KEYS);
+        start(4, 'b', 'a');
+        start(2, 'a');
     }
 
     /** Lets all live machines try new keys at the same moment, again and again, as the hosts of a scheduled job do. */

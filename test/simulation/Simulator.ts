@@ -15,6 +15,15 @@ export const MAX_TTL_MS = 3000;
 /** Faults begin during this period after the start. */
 export const FAULT_WINDOW_MS = 3000;
 
+/** After a fault, a client reconnects within 1 s, and retries its releases 200 ms later. */
+export const RELEASE_RECOVERY_MS = 1500;
+
+/** After a fault, a waiter may have missed its notification, and polls within 2 s, plus 10 ms for each position. */
+export const WAIT_RECOVERY_MS = 2500;
+
+/** The guarantees assume that clocks drift by less than this. */
+export const MAX_CLOCK_DRIFT = 0.01;
+
 /** How long a client holds off after a restart without a grace period. */
 const RESTART_HOLD_OFF_MS = 2000;
 
@@ -38,22 +47,27 @@ export type FaultLevel = 'none' | 'mild' | 'restarts' | 'network' | 'failover' |
  * - `jobs`: locks are handed to workers, which resume them.
  * - `privateKeys`: keys that have only one user.
  * - `nested`: calls that nest the keys in the reverse of their sorted order, beside multi-key calls.
+ * - `deadlocks`: many callers do only that, for a long time and without faults. One of their holds lasts for seconds.
  * - `races`: all machines try a new key at the same moment.
  * - `saturated`: the keys stay busy for as long as the first multi-key calls wait.
  * - `longHolds`: the same, but each key has its own worker or overlapping readers, whose holds last several seconds.
  * - `brokenKey`: many calls each want a key of their own, and one key whose requests fail for a while.
  */
-export type Workload =
-    | 'mixed'
-    | 'singleKey'
-    | 'multiKey'
-    | 'jobs'
-    | 'privateKeys'
-    | 'nested'
-    | 'races'
-    | 'saturated'
-    | 'longHolds'
-    | 'brokenKey';
+export const WORKLOADS = [
+    'mixed',
+    'singleKey',
+    'multiKey',
+    'jobs',
+    'privateKeys',
+    'nested',
+    'deadlocks',
+    'races',
+    'saturated',
+    'longHolds',
+    'brokenKey',
+] as const;
+
+export type Workload = (typeof WORKLOADS)[number];
 
 /**
  * What becomes of a primary when its replica is promoted. In the end, it is always a replica of the new primary.
@@ -138,6 +152,8 @@ export class Simulator {
             // The broken key is a network fault, and the only fault of its simulation.
             this.workload = this.random.pick(this.faultLevel === 'network' ? [...variants, 'brokenKey'] : variants);
         }
+        if (this.workload === 'nested' && this.faultLevel === 'none' && this.random.chance(0.5))
+            this.workload = 'deadlocks';
         this.#clockFault = this.random.chance(0.5) ? 'suspend' : 'step';
         this.time.reset();
         this.restartCount = 0;
@@ -147,7 +163,8 @@ export class Simulator {
         this.#sockets = [];
         this.#staleRoutes.clear();
         const hasReplica = this.faultLevel === 'failover';
-        const serverCount = this.faultLevel === 'restarts' || hasReplica ? 1 : this.random.pick([1, 1, 1, 1, 3, 5]);
+        const isStandalone = this.faultLevel === 'restarts' || hasReplica || this.workload === 'deadlocks';
+        const serverCount = isStandalone ? 1 : this.random.pick([1, 1, 1, 1, 3, 5]);
         this.replicas = hasReplica && this.random.chance(0.7) ? 1 : 0;
         const needsGracePeriod = this.faultLevel === 'restarts' || serverCount > 1 || this.replicas > 0;
         this.gracePeriodMs = needsGracePeriod || this.random.chance(0.5) ? MAX_TTL_MS : 0;
@@ -167,6 +184,11 @@ export class Simulator {
         return ['network', 'failover', 'severe'].includes(this.faultLevel);
     }
 
+    /** Whether the locks that have an owner are also renewed by that owner, which Redlock does not support. */
+    get hasHeartbeats(): boolean {
+        return this.servers.length === 1 && ['mixed', 'jobs'].includes(this.workload);
+    }
+
     /** The end of the fault window. */
     get faultsEndAt(): number {
         return this.#startedAt + FAULT_WINDOW_MS;
@@ -176,6 +198,11 @@ export class Simulator {
     get disturbedUntil(): number {
         const machines = [...this.machines, ...this.servers.map(({ machine }) => machine)];
         return Math.max(...machines.map(({ disturbedUntil }) => disturbedUntil));
+    }
+
+    /** Whether a fault has been in progress since that time, or the clients may still have been reconnecting after one. */
+    wasDisturbedSince(time: number): boolean {
+        return this.disturbedUntil + RELEASE_RECOVERY_MS >= time;
     }
 
     /** Whether any client has been unable to use a server since that time. A mere delay does not count. */

@@ -2,21 +2,22 @@
  * Deterministic simulation testing: runs the real lock, ioredis and Lua scripts against simulated time, networks and
  * servers, and stops at the first seed that violates an invariant. A single simulation prints its trace.
  *
- *     npm run simulate -- [count] [first seed] [mutant...]
+ *     npm run simulate -- [count] [first seed] [mutant or workload...]
  *
  * With mutants (see mutants.ts), the search runs once for each of them. The first seed may then be `known`, which
- * starts each at its `knownSeed`.
+ * starts each at its `knownSeed`. With the name of a workload (see Simulator.ts), the search runs only the simulations
+ * of that workload, on the unmodified lock.
  */
 import { loadMutated } from './loadMutated';
 import { MUTANTS } from './mutants';
 import type { Mutant } from './mutants';
-import { Simulator } from './Simulator';
+import { Simulator, WORKLOADS } from './Simulator';
 
 const UNMODIFIED: Mutant = { knownSeed: 1, edits: [], appliesTo: () => true };
 
 const MIN_RUNS_WITH_HANDOFF = 100;
 
-const [count = '1000', firstSeed = '1', ...mutantNames] = process.argv.slice(2);
+const [count = '1000', firstSeed = '1', ...names] = process.argv.slice(2);
 
 async function search(simulator: Simulator, { appliesTo, edits, knownSeed }: Mutant): Promise<void> {
     const { Simulation } = loadMutated(edits);
@@ -42,16 +43,21 @@ async function search(simulator: Simulator, { appliesTo, edits, knownSeed }: Mut
     console.log(`${count} simulations passed, ${grantCount} grants checked, ${handoffCount} of them handoffs`);
 }
 
+function isWorkload(name: string): boolean {
+    return WORKLOADS.some((workload) => workload === name);
+}
+
 async function main(): Promise<void> {
     const simulator = new Simulator();
     // The workload releases late under a shared context on purpose.
     process.removeAllListeners('warning');
-    if (count === '1') simulator.time.onTrace = console.log;
+    if (count === '1' && !names.some(isWorkload)) simulator.time.onTrace = console.log;
     // Faults cause many errors, whose stack traces are expensive. The replay of a seed still shows them.
     else Error.stackTraceLimit = 0;
-    if (mutantNames.length === 0) await search(simulator, UNMODIFIED);
-    for (const name of mutantNames) {
-        const mutant = MUTANTS[name];
+    if (names.length === 0) await search(simulator, UNMODIFIED);
+    for (const name of names) {
+        const appliesTo = ({ workload }: Simulator): boolean => workload === name;
+        const mutant = isWorkload(name) ? { ...UNMODIFIED, appliesTo } : MUTANTS[name];
         if (mutant === undefined) throw new Error(`Unknown mutant ${name}. Use ${Object.keys(MUTANTS).join(', ')}.`);
         await search(simulator, mutant);
     }

@@ -23,6 +23,10 @@ suite('Simulation', function () {
         );
     });
 
+    test('finds no repeated long stall beside locks that are nested in reverse order', () => {
+        assert.match(simulate('1', '1', 'deadlocks').join('\n'), /^1 simulations passed, \d{3,} grants checked/);
+    });
+
     test('detects every mutant', () => {
         const names = Object.keys(MUTANTS);
         const results = simulate('300', 'known', ...names);
