@@ -1,0 +1,87 @@
+import { assert } from 'chai';
+import { runChecks } from '../../../src/bin/diagnostics/checks';
+import { readSettings } from '../../../src/config/settings';
+import { toConfig } from '../../support/locks';
+import type { Settings } from '../../support/locks';
+
+/** Runs one check on reachable primaries with the given INFO fields. Returns lines of "status: message remedy". */
+function judge(name: string, options: Settings, ...infos: readonly Record<string, string>[]): string {
+    const primaries = infos.map((info, index) => ({ address: `redis-${index}:6379`, info }));
+    const findings = runChecks({
+        settings: readSettings(toConfig(options)),
+        connections: primaries.map(({ address }) => ({ status: 'connected', address, receivesNotifications: true })),
+        primaries,
+        locking: { status: 'works', clockSkew: 0 },
+    });
+    const selected = findings.filter(({ check }) => check === name);
+    return selected.map(({ status, message, remedy = '' }) => `${status}: ${message} ${remedy}`).join('\n');
+}
+
+const withReplicas = (count: number): Record<string, string> => ({ connected_slaves: String(count) });
+const REDLOCK = { 'options.topology': 'redlock' };
+
+suite('Doctor checks', () => {
+    test('an eviction policy without a memory limit is only a warning', () => {
+        assert.match(judge('eviction', {}, { maxmemory: '0', maxmemory_policy: 'allkeys-lru' }), /^warning/);
+    });
+
+    test('the clock check says that it cannot see replicas', () => {
+        assert.match(judge('clock', {}, withReplicas(1)), /^ok: .*cannot see the clocks of replicas/);
+    });
+
+    suite('restart', () => {
+        test('recommends a grace period of at least the TTL', () => {
+            assert.match(judge('restart', { 'options.ttl': 5000 }, {}), /^warning: .*options.grace_period .*5000/);
+        });
+
+        test('is safe with a grace period', () => {
+            assert.match(judge('restart', { 'options.grace_period': 30_000 }, {}), /^ok: .*30000 ms/);
+        });
+
+        test('is safe with the default grace period of Redlock', () => {
+            assert.match(judge('restart', REDLOCK, {}, {}, {}), /^ok/);
+        });
+    });
+
+    suite('failover', () => {
+        test('is safe when every replica must acknowledge', () => {
+            assert.match(judge('failover', { 'options.replicas': 2 }, withReplicas(2)), /^ok: .*survives one failover/);
+        });
+
+        test('is unsafe when a replica need not acknowledge', () => {
+            const report = judge('failover', { 'options.replicas': 1 }, withReplicas(2));
+            assert.match(report, /^warning: .*two holders.*Set options.replicas to 2/);
+        });
+
+        test('is unsafe with acknowledgements but no grace period', () => {
+            const report = judge('failover', { 'options.replicas': 1, 'options.grace_period': 0 }, withReplicas(1));
+            assert.match(report, /^warning: .*options.grace_period/);
+        });
+
+        test('is unsafe under Sentinel while the replicas are disconnected', () => {
+            const options = { 'options.topology': 'sentinel', 'options.sentinel_name': 'locks' };
+            assert.match(judge('failover', options, withReplicas(0)), /^warning: .*Restore the replicas/);
+        });
+
+        test('does not recommend a value that would block a Cluster primary with fewer replicas', () => {
+            const report = judge('failover', { 'options.topology': 'cluster' }, withReplicas(1), withReplicas(0));
+            assert.match(report, /^warning: .*Give every primary the same number of replicas.*$/);
+        });
+
+        test('names the Cluster primary that lacks a replica', () => {
+            const options = { 'options.topology': 'cluster', 'options.replicas': 1 };
+            assert.match(
+                judge('failover', options, withReplicas(1), withReplicas(0)),
+                /^ok: .*\nwarning: redis-1:6379 has 0/,
+            );
+        });
+
+        test('counts the Redlock nodes that may fail', () => {
+            assert.match(judge('failover', REDLOCK, {}, {}, {}, {}), /^ok: .* 1 of its 4 nodes/);
+        });
+
+        test('warns of a Redlock node with a replica', () => {
+            assert.match(judge('failover', REDLOCK, {}, withReplicas(1), {}), /^warning: Redlock node redis-1:6379/);
+        });
+    });
+});

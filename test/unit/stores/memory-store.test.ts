@@ -1,0 +1,168 @@
+import { spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { assert } from 'chai';
+import { isTransientError } from '../../../src';
+import type { Lease } from '../../../src';
+import { MemoryStore } from '../../../src/store/memory/MemoryStore';
+import { lockContract } from '../../contract/lockContract';
+import { assertRejects } from '../../support/assertRejects';
+import { createLock, openLock } from '../../support/locks';
+import { isLocked, waitForWaiters } from '../../support/lockState';
+import { openObservedLock, TelemetryRecorder } from '../../support/telemetry';
+import { waitFor } from '../../support/waitFor';
+
+/** Makes the global timers behave like jsdom's: numeric ids, and no setImmediate. */
+const INSTALL_JSDOM_TIMERS = `
+    const { clearTimeout: stop, setTimeout: start } = globalThis;
+    const timers = [];
+    globalThis.setTimeout = (...args) => timers.push(start(...args));
+    globalThis.clearTimeout = (id) => stop(timers[id - 1]);
+    delete globalThis.setImmediate;`;
+
+/** Stops all timers and clocks in the way of @sinonjs/fake-timers, which Jest and Vitest use. */
+const INSTALL_FAKE_TIMERS = `
+    const nodeTimers = require('node:timers');
+    const clock = { _Date: Date, timersModuleMethods: [] };
+    for (const methodName of ['setTimeout', 'clearTimeout', 'setImmediate']) {
+        clock.timersModuleMethods.push({ methodName, original: nodeTimers[methodName] });
+        globalThis[methodName] = nodeTimers[methodName] = Object.assign(() => ({ ref() {}, unref() {} }), { clock });
+    }
+    let fakeNow = 0;
+    globalThis.Date = Object.assign(class extends Date {}, { clock, now: () => fakeNow });
+    performance.now = () => fakeNow;
+    Object.defineProperty(globalThis, 'performance', { value: { clock, now: () => fakeNow } });`;
+
+suite('MemoryStore', () => {
+    let store: MemoryStore;
+
+    setup(() => {
+        store = new MemoryStore();
+    });
+
+    lockContract(() => openLock({}, store));
+
+    test('honors options.key_prefix', async () => {
+        const [prefixed, plain] = [await openLock({ 'options.key_prefix': '[a]:' }, store), await openLock({}, store)];
+        await prefixed.acquire(null, 'key', { owner: 'job' });
+        assert.isNotNull(await plain.tryAcquire(null, 'key'));
+        assert.isNull(await plain.tryAcquire(null, '[a]:key'));
+        assert.deepEqual(
+            (await prefixed.list(null, '*')).map(({ key }) => key),
+            ['key'],
+        );
+        const lease = await prefixed.resume(null, 'key', 'job');
+        await lease?.renew();
+        assert.isTrue(await lease?.release());
+        assert.isTrue(await isLocked(plain, 'key'));
+    });
+
+    suite('loseLock', () => {
+        test('aborts every holder at once, renewed or not', async () => {
+            const lock = await openLock({ 'options.key_prefix': 'app:' }, store);
+            const leases = [
+                await lock.acquire(null, 'key', { mode: 'shared', autoRenew: false }),
+                await lock.acquire(null, ['another', 'key'], { mode: 'shared' }),
+            ];
+            assert.isFalse(store.loseLock('key'));
+            assert.isTrue(store.loseLock('app:key'));
+            for (const { signal } of leases) assert.propertyVal(signal.reason, 'code', 'LOCK_LOST');
+            assert.isFalse(await isLocked(lock, 'key'));
+        });
+
+        test('ends a term, and passes the lock to the next waiter', async () => {
+            const lock = await openLock({ 'options.ttl': 600_000 }, store);
+            const election = lock.campaign(null, 'key', () => undefined);
+            await waitFor(() => election.isLeader);
+            const waiting = lock.acquire(null, 'key');
+            await waitForWaiters(lock, 'key', 1);
+            store.loseLock('key');
+            assert.isFalse(election.isLeader);
+            await (await waiting).release();
+            await waitFor(() => election.isLeader);
+        });
+    });
+
+    suite('during an outage', () => {
+        test('every request fails with a transient error, and succeeds again afterwards', async () => {
+            const [lock, unopened] = [await openLock({}, store), createLock({}, store)];
+            const lease = await lock.acquire(null, 'held');
+            const calls = [
+                () => lock.tryAcquire(null, 'key'),
+                () => lock.resume(null, 'key', 'job'),
+                () => lock.list(null, '*'),
+                () => lock.checkHealth(null),
+                () => lease.renew(),
+                () => unopened.open(null),
+            ];
+            store.startOutage();
+            for (const call of calls) assert.isTrue(isTransientError(await assertRejects(call(), 'CONNECTION_FAILED')));
+            store.endOutage();
+            for (const call of calls) await call();
+        });
+
+        test('a release is delivered when it ends, and a waiter is served', async () => {
+            const [first, second] = [await openLock({}, store), await openLock({}, store)];
+            const lease = await first.acquire(null, 'key', { ttl: 600_000 });
+            const waiting = second.acquire(null, 'key', { timeout: Infinity });
+            await waitForWaiters(first, 'key', 1);
+            store.startOutage();
+            assert.isTrue(await lease.release());
+            store.endOutage();
+            assert.isTrue((await waiting).isHeld());
+        });
+
+        test('a leader loses its term, and is elected again afterwards', async () => {
+            const lock = await openLock({}, store);
+            const terms: Lease[] = [];
+            lock.campaign(null, 'key', { ttl: 600 }, (lease) => {
+                if (terms.push(lease) === 1) store.startOutage();
+            });
+            await waitFor(() => terms[0]?.signal.aborted);
+            store.endOutage();
+            await waitFor(() => terms.length > 1);
+        });
+
+        test('the connection is reported as lost and restored once, and a failed call leaves no release', async () => {
+            const recorder = new TelemetryRecorder();
+            const lock = await openObservedLock(recorder, {}, store);
+            store.startOutage();
+            store.startOutage();
+            await waitFor(() => recorder.metric('client.connected'), 0);
+            store.endOutage();
+            await waitFor(() => recorder.metric('client.connected'), 1);
+            assert.lengthOf(recorder.warnings, 1);
+            store.startOutage();
+            await assertRejects(lock.tryAcquire(null, 'key'), 'CONNECTION_FAILED');
+            await lock.close(null);
+            assert.isEmpty(recorder.linesMatching(/undelivered/));
+        });
+    });
+
+    test('uses real time if fake timers were installed before the import', () => {
+        const script = `${INSTALL_FAKE_TIMERS}
+            const { MemoryStore } = require('${join(__dirname, '../../../src/store/memory/MemoryStore')}');
+            const { RedisLock } = require('${join(__dirname, '../../../src')}');
+            const lock = new RedisLock(new MemoryStore());
+            lock.open(null).then(async () => {
+                const lease = await lock.acquire(null, 'key', { ttl: 600000 });
+                fakeNow += 3600000;
+                await lock.acquire(null, 'key', { timeout: 10 }).catch(({ code }) => console.log(code, lease.isHeld()));
+            });`;
+        const { stderr, stdout } = spawnSync(process.execPath, ['-e', script], { encoding: 'utf8' });
+        assert.strictEqual(stdout, 'LOCK_TIMEOUT true\n', stderr);
+    });
+
+    test('works with the global timers of jsdom', () => {
+        const script = `${INSTALL_JSDOM_TIMERS}
+            const { MemoryStore } = require('${join(__dirname, '../../../src/store/memory/MemoryStore')}');
+            const { RedisLock } = require('${join(__dirname, '../../../src')}');
+            const lock = new RedisLock(new MemoryStore());
+            lock.open(null).then(async () => {
+                const lease = await lock.acquire(null, 'key');
+                await lock.acquire(null, 'key', { timeout: 10 }).catch(({ code }) => console.log(code));
+                lease.release();
+            });`;
+        const { stderr, stdout } = spawnSync(process.execPath, ['-e', script], { encoding: 'utf8' });
+        assert.strictEqual(stdout, 'LOCK_TIMEOUT\n', stderr);
+    });
+});
