@@ -1,4 +1,3 @@
-import { errorCode } from '../../src/errors';
 import type { RedisLock } from '../../src/index';
 import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { parseHolderId } from '../../src/store/holderId';
@@ -309,14 +308,15 @@ export class Nemesis {
 
     async #forceRelease(lock: RedisLock, key: string): Promise<void> {
         const requestedAt = this.#simulator.time.now;
+        const wasOpen = lock.isOpen();
         try {
             const [holder] = (await lock.inspect(null, key)).holders;
             if (holder === undefined || holder.foreign) return;
             this.#checker.recordForcedRelease(key, holder.holderId);
             await lock.forceRelease(null, key, { holderId: holder.holderId });
         } catch (error) {
-            // The fault can come before the first caller has opened the client.
-            if (errorCode(error) !== 'NOT_OPENED') this.#checker.checkError(error, requestedAt);
+            // The fault can come before a caller has opened the client. That caller checks the errors of `open`.
+            if (wasOpen) this.#checker.checkError(error, requestedAt);
         }
     }
 
