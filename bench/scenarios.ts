@@ -196,7 +196,7 @@ auto-pipelining does.`,
     cluster: {
         title: 'Uncontended locks in a Cluster',
         description: `The same callers use a Cluster with three primaries, all on the same machine, and their keys are \
-spread over all three. In a Cluster, this lock does not combine its requests into fewer socket writes.`,
+spread over all three. This lock combines its requests into fewer socket writes for each primary separately.`,
         legend: UNCONTENDED_LEGEND,
         deployment: 'cluster',
         adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],

@@ -59,6 +59,22 @@ suite('Cluster', () => {
         assert.notInclude(socketContexts, 'first');
     });
 
+    test('combines the concurrent requests to a primary into fewer socket writes, in their order', async () => {
+        const server = await cluster.primaryOf('key');
+        const original = new Cluster([server.port], { lazyConnect: true });
+        const clients = recordClients(original);
+        const { connection } = await openConnection({}, original);
+        await connection.run(APPEND, ['key'], ['cached']);
+        const { stream } = clients[0]?.nodes().find(({ options }) => options.port === server.port) ?? assert.fail();
+
+        const values = Array.from({ length: 50 }, (_, index) => String(index));
+        const calls = values.map((value) => connection.run(APPEND, ['key'], [value]));
+        assert.strictEqual(stream.writableCorked, 1);
+
+        await Promise.all(calls);
+        assert.deepEqual(await server.client.lrange('key', 1, -1), values);
+    });
+
     test('rejects keys whose braces do not form a hash tag', async () => {
         const lock = await open();
         for (const key of ['{a', 'a}', 'a{}b']) {

@@ -43,3 +43,16 @@ export class WriteBatcher {
         this.#corkedSocket = undefined;
     }
 }
+
+/**
+ * Gives a Cluster node a batcher of its own. The batcher runs when ioredis has already chosen the node of a command, so
+ * its cost does not depend on the number of nodes.
+ */
+export function batchWritesOf(node: NodeClient): void {
+    const batcher = new WriteBatcher(node);
+    const sendCommand = node.sendCommand.bind(node);
+    node.sendCommand = (command, stream) => {
+        batcher.beforeWrite();
+        return sendCommand(command, stream);
+    };
+}

@@ -23,6 +23,7 @@
  *   is unreachable).
  * - `duplicate` of a Cluster node, through which the slot map is read (the explanation of a certificate that does not
  *   match, and the choice of a node that is not cut off from its Cluster).
+ * - `sendCommand` of a Cluster node, to which the Cluster passes each command (write batches).
  * - `connect` of a Cluster node, and `Cluster#refreshSlotsCache` (the async context of sockets and timers).
  *
  * Behaviour:
