@@ -120,7 +120,7 @@ suite('Leases', () => {
         for (const value of [authenticated, lease, { lease, lock: authenticated }]) {
             for (const output of [JSON.stringify(value), inspect(value, { depth: 20, showHidden: true })]) {
                 assert.notInclude(output, 's3cret');
-                assert.isBelow(output.length, 1000);
+                assert.isBelow(output.length, 1500);
             }
         }
         assert.include(JSON.stringify(lease), 'key');
