@@ -8,6 +8,7 @@ import { ineffectiveTlsError, isSectionName, isValidName, rejectIgnoredNames } f
 /** A full parameter name, such as `connection.host`, and the value that the caller gave it. */
 type Entry = readonly [name: string, value: unknown];
 
+const LIST_PATTERN = /^(connection|(sentinel_)?credential)s\.?$/;
 const TLS_SWITCH_PATTERN = /(^|\.)(tls|ssl)$/;
 const BOOLEAN_PARAMETER_PATTERN = /(^|\.)(tls|ssl|auto_renew|reject_unauthorized)$/;
 
@@ -63,7 +64,7 @@ function flatten(section: object, prefix: string): Entry[] {
  * of `Object.create(defaults)`, and the lock would then run without its key prefix or without TLS.
  *
  * Methods and non-enumerable data, such as `constructor` and `__esModule`, count only if they have the name of a
- * parameter.
+ * parameter or a section.
  */
 function propertiesOf(section: object, prefix: string): string[] {
     if (Array.isArray(section)) return Object.keys(section);
@@ -71,10 +72,16 @@ function propertiesOf(section: object, prefix: string): string[] {
     for (const owner of prototypeChainOf(section)) {
         for (const [property, descriptor] of Object.entries(Object.getOwnPropertyDescriptors(owner))) {
             const isData = descriptor.enumerable === true && typeof descriptor.value !== 'function';
-            if (isData || 'get' in descriptor || isValidName(prefix + property, true)) properties.add(property);
+            if (isData || 'get' in descriptor || isKnownName(prefix, property)) properties.add(property);
         }
     }
     return [...properties];
+}
+
+function isKnownName(prefix: string, property: string): boolean {
+    // An entry of a list can have any name, so its name proves nothing.
+    if (LIST_PATTERN.test(prefix)) return false;
+    return isValidName(prefix + property, true) || isSectionName(prefix + property);
 }
 
 /**
@@ -88,7 +95,7 @@ function prototypeChainOf(value: object | null): object[] {
 
 function validateSection(name: string, section: object): void {
     if (Array.isArray(section)) {
-        if (/^(connection|(sentinel_)?credential)s$/.test(name)) return;
+        if (LIST_PATTERN.test(name)) return;
         throw badOption(name, 'must be an object, not an array. A list of servers belongs in connections.');
     }
     const mistake = describeMistake(section);

@@ -77,6 +77,7 @@ const VALID: readonly [description: string, config: object][] = [
     ['full names', { 'connection.host': 'a', 'options.timeout': 1000 }],
     ['short names', { connection: { ip: '::1', ssl: false }, credentials: [{ user: 'a', pass: 'b' }] }],
     ['an object from another realm', runInNewContext('({ connection: { host: "a" } })') as object],
+    ['a list with a hidden helper', { connections: Object.defineProperty({ a: connection }, 'get', { value: Map }) }],
     ['a compiled ES module', Object.defineProperty({ connection }, '__esModule', { value: true })],
     ['unset values of any name', { ...connection, password: undefined, db: null, keyPrefix: '', tls: undefined }],
     ['an unset certificate beside a TLS URI', { uri: 'rediss://a', options: { tls: { ca: undefined } } }],
@@ -128,10 +129,11 @@ suite('Configuration as a plain object', () => {
         });
     }
 
-    test('reads a non-enumerable parameter', async () => {
+    test('reads a section and a parameter that are not enumerable', async () => {
         const server = await RedisServer.start();
         const options = Object.defineProperty({}, 'key_prefix', { value: 'app:' });
-        const lock = await open({ connection: { host: server.host, port: server.port }, options });
+        const config = { connection: { host: server.host, port: server.port } };
+        const lock = await open(Object.defineProperty(config, 'options', { value: options }));
         await lock.acquire(null, 'key');
         assert.deepEqual(await server.client.keys('*'), ['app:key']);
     });
