@@ -1,8 +1,11 @@
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
 import type { Lease, LockKeys, RedisLock } from '../../../src';
 import { FINAL_REPLY_TIMEOUT_MS } from '../../../src/acquire/Acquisition';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
 import { assertRejects } from '../../support/assertRejects';
+import { runMicrotasks } from '../../support/eventLoop';
+import { openLock } from '../../support/locks';
 import { waitForWaiters } from '../../support/lockState';
 import { RedisServer } from '../../support/RedisServer';
 import { realTime, stubTime } from '../../support/stubTime';
@@ -120,4 +123,26 @@ suite('The message of LOCK_TIMEOUT if Redis stops answering', () => {
             }
         });
     }
+});
+
+suite('The message of LOCK_TIMEOUT if the event loop is blocked', () => {
+    test('does not blame Redis for a reply that has arrived, but has not been read', async () => {
+        const lock = await openLock({}, new MemoryStore());
+        await lock.acquire(null, 'key');
+        const actions = new Map<number, () => void>();
+        stubTime({
+            startTimer: (delay, action) => {
+                actions.set(delay, action);
+                return realTime.startTimer(TIMEOUT_MS, action);
+            },
+        });
+        const failure = assertRejects(lock.acquire(null, 'key', { timeout: TIMEOUT_MS }), 'LOCK_TIMEOUT');
+        await waitForWaiters(lock, 'key', 1);
+        await nextIteration();
+        // A memory store refuses a poll in the next iteration of the event loop. Both timers fire before that.
+        actions.get(TIMEOUT_MS)?.();
+        await runMicrotasks(100);
+        actions.get(FINAL_REPLY_TIMEOUT_MS)?.();
+        assert.include((await failure).message, 'One holder kept it');
+    });
 });
