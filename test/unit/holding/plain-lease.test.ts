@@ -25,6 +25,12 @@ suite('A lease is an ordinary object', () => {
         assert.isNotNull(await lock.tryAcquire(null, 'key'));
     });
 
+    test('a stubbed isHeld does not abort the signal', async () => {
+        const lease = await lock.acquire(null, 'key');
+        mock.method(lease, 'isHeld', () => false);
+        assert.isFalse(lease.signal.aborted);
+    });
+
     test('JSON.stringify keeps its values', async () => {
         const lease = await lock.acquire(null, ['b', 'a'], { ttl: 600_000 });
         const { holderId } = lease;
