@@ -18,13 +18,13 @@ suite('The warning of close about running callbacks', () => {
         let started = 0;
         const endlessWork = (): Promise<void> => new Promise(() => (started += 1));
         void lock.withLock('job', 'nested', (lease) => lock.withLock(lease, 'nested', endlessWork));
-        void lock.tryWithLock('job', 'not renewed', { autoRenew: false }, endlessWork);
+        void lock.tryWithLock('job', ['a', 'b'], { autoRenew: false }, endlessWork);
         lock.campaign('job', 'leader', endlessWork);
         await waitFor(() => started, 3);
         await Promise.all([lock.close(null), lock.close(null)]);
         assert.sameMembers(
-            recorder.warnings.map((line) => /^job: Closing while a callback .* lock "(.*)"/.exec(line)?.[1]),
-            ['nested', 'not renewed', 'leader'],
+            recorder.warnings.map((line) => /^job: Closing while a callback .* lock (".*")/.exec(line)?.[1]),
+            ['"nested"', '"a", "b"', '"leader"'],
         );
     });
 
