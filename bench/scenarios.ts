@@ -57,7 +57,7 @@ export const SCENARIOS = {
         description: `50 callers compete for one key across a simulated network. Each caller holds the lock for 5 ms, \
 releases it, and requests it again.
 
-This lock serves its waiters in the order of their arrival, so they all wait about equally long. The other locks poll, \
+This lock serves its waiters in the order of its queue, so they all wait about equally long. The other locks poll, \
 and the first request that arrives after a release wins. Some of their callers therefore get the lock at once, while \
 others wait for a long time.
 
