@@ -260,6 +260,12 @@ suite('Cluster', () => {
         () => cluster.settings,
     );
 
+    test("reads a startup node of the application's client that has the scheme valkey://", async () => {
+        const seeds = cluster.servers.map(({ host, port }) => `valkey://${host}:${port}`);
+        const lock = await openLock({}, new Cluster5(seeds, { lazyConnect: true }));
+        assert.isTrue(await (await lock.acquire(null, 'key')).release());
+    });
+
     clientContract(() => cluster.servers, {
         'its Cluster client': (password) => new Cluster(cluster.servers.slice(0, 1), { redisOptions: { password } }),
         'its ioredis 5 Cluster client': (password) =>
