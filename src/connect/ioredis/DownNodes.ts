@@ -127,7 +127,11 @@ export class DownNodes {
         const cluster = this.#cluster;
         const usesSeeds = cluster['startupNodes'] === this.#seeds;
         cluster.options.enableReadyCheck = !usesSeeds && !this.#isClusterInfoDenied;
-        cluster['startupNodes'] = usesSeeds && this.#skippedNodes.length > 0 ? this.#skippedNodes : this.#seeds;
+        // ioredis tries the nodes one by one, with a timeout that is made for the number of seeds. So an attempt gets no
+        // more nodes than that, and the skipped nodes take turns.
+        const turn = usesSeeds ? this.#skippedNodes.splice(0, this.#seeds.length) : [];
+        this.#skippedNodes.push(...turn);
+        cluster['startupNodes'] = turn.length > 0 ? turn : this.#seeds;
     }
 
     /**
