@@ -47,6 +47,8 @@ export class DownNodes {
         this.#seeds = cluster['startupNodes'] as ClusterNode[];
         cluster.on('connecting', () => this.#alternateSeeds());
         cluster.on('ready', () => {
+            // A seed that has restarted without its data lets the client connect, but leads to no node.
+            if (cluster.nodes('all').length === 0) return;
             this.#skippedNodes = [];
             cluster['startupNodes'] = this.#seeds;
         });
@@ -106,10 +108,8 @@ export class DownNodes {
         const error = await new Promise((resolve) => this.#cluster.refreshSlotsCache(resolve));
         if (!error || this.#cluster.status !== 'ready') return;
         // No working node answers, for example because all pods have new addresses. Start again from the seeds.
-        this.#skippedNodes = this.#cluster
-            .nodes('all')
-            .filter((node) => this.#records.get(node)?.hasBeenDown)
-            .map(({ options: { host, port } }) => ({ host, port }));
+        const skipped = this.#cluster.nodes('all').filter((node) => this.#records.get(node)?.hasBeenDown);
+        if (skipped.length > 0) this.#skippedNodes = skipped.map(({ options: { host, port } }) => ({ host, port }));
         this.#cluster.disconnect(true);
     }
 

@@ -72,6 +72,18 @@ suite('A Cluster whose only seed has died, while another node answers CLUSTERDOW
         assert.deepEqual(seeds, [proxy.port]);
     });
 
+    test('is found again although a node without any slots has appeared at the address of the seed', async () => {
+        const lock = await openLock({ ...proxy.settings, ...CLUSTER });
+        const blank = await RedisServer.start([], 'cluster-enabled yes');
+        await killSeed(lock);
+        proxy.redirect(blank.port);
+        await waitFor(async () => (await blank.client.info('commandstats')).includes('cmdstat_cluster'));
+
+        await survivor.client.cluster('ADDSLOTS', 0);
+
+        await assertLocksOn(survivor, lock);
+    });
+
     test('is found again by a user who may not run CLUSTER INFO', async () => {
         const rules = ['on', '>secret', '~*', '&*', '+@all', '-cluster', '+cluster|slots'];
         for (const { client } of [seed, survivor]) await client.call('ACL', 'SETUSER', 'locks', ...rules);
