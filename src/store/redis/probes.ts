@@ -16,22 +16,28 @@ const PROBE_KEYS = ['redis-lock:{wu}', 'redis-lock:{ru}'] as const;
 const PROBE_STEM = 'redis-lock';
 const PROBE_HOLDER = 'redis-lock-probe';
 
-/** How long a probe waits for one Cluster node, before it turns to the others. */
-const SLOW_NODE_MS = 200;
+/**
+ * How long a probe waits for one Cluster node, before it turns to the others: a fifth of `options.connect_timeout`, but
+ * at most 1 s. That is long enough for a healthy node in another region.
+ */
+const SLOW_NODE_TIMEOUT_FACTOR = 0.2;
+const MAX_SLOW_NODE_MS = 1000;
 
 /**
  * Releases a lock that nobody holds, which changes nothing. The request fails if the server is a replica, if the
  * configured topology is wrong, or if the user lacks a permission that the script needs.
  */
-export async function probeScripts(connection: RedisConnection, { key_prefix }: Settings): Promise<void> {
-    const probe = (key: string): Promise<unknown> => connection.run(RELEASE, scriptKeysFor(key), [PROBE_HOLDER, 0]);
-    try {
-        if (connection.isCluster) await probeAnyPrimary(connection, key_prefix, probe);
-        else await Promise.all(PROBE_KEYS.map((key) => probe(key_prefix + key)));
-    } catch (error) {
-        // An ACL may restrict the user to the application's own keys, which is no reason not to open.
-        if (!isKeyForbidden(error)) throw error;
-    }
+export async function probeScripts(connection: RedisConnection, settings: Settings): Promise<void> {
+    const probe = async (key: string): Promise<void> => {
+        try {
+            await connection.run(RELEASE, scriptKeysFor(key), [PROBE_HOLDER, 0]);
+        } catch (error) {
+            // An ACL may restrict the user to the application's own keys, which is no reason not to open.
+            if (!isKeyForbidden(error)) throw error;
+        }
+    };
+    if (connection.isCluster) await probeAnyPrimary(connection, settings, probe);
+    else await Promise.all(PROBE_KEYS.map((key) => probe(settings.key_prefix + key)));
 }
 
 /** @throws ConfigException `BAD_OPTION` if the server lacks a command that a configured option needs */
@@ -73,15 +79,15 @@ async function probeWait(connection: RedisConnection, settings: Settings, isLast
  * runs a script too. The script needs a key. Only if an ACL forbids that key does the probe send the plain command
  * instead.
  */
-async function probeUptime(connection: RedisConnection, { key_prefix }: Settings): Promise<void> {
-    try {
-        await probeAnyPrimary(connection, key_prefix, (key) =>
-            connection.run(TRANSFER, scriptKeysFor(key), [PROBE_HOLDER, PROBE_HOLDER, 1, 1]),
-        );
-    } catch (error) {
-        if (!isKeyForbidden(error)) throw error;
-        await callAnyPrimary(connection, 'info', 'server');
-    }
+function probeUptime(connection: RedisConnection, settings: Settings): Promise<void> {
+    return probeAnyPrimary(connection, settings, async (key) => {
+        try {
+            await connection.run(TRANSFER, scriptKeysFor(key), [PROBE_HOLDER, PROBE_HOLDER, 1, 1]);
+        } catch (error) {
+            if (!isKeyForbidden(error)) throw error;
+            await callAnyPrimary(connection, 'info', 'server');
+        }
+    });
 }
 
 /**
@@ -90,7 +96,7 @@ async function probeUptime(connection: RedisConnection, { key_prefix }: Settings
  */
 async function probeAnyPrimary(
     connection: RedisConnection,
-    prefix: string,
+    { key_prefix: prefix, connect_timeout }: Settings,
     probe: (key: string) => Promise<unknown>,
 ): Promise<void> {
     const first = probe(prefix + PROBE_KEYS[0]);
@@ -100,10 +106,9 @@ async function probeAnyPrimary(
         () => true,
         (error: Error) => (isTransientError(error) ? false : Promise.reject(error)),
     );
-    if (await waitAtMost(succeeds, SLOW_NODE_MS)) return;
-    const others = connection
-        .keyPerPrimary(prefix + PROBE_STEM, SLOW_NODE_MS)
-        .then((keys) => anySuccess(keys.map(probe)));
+    const limitMs = Math.min(SLOW_NODE_TIMEOUT_FACTOR * connect_timeout, MAX_SLOW_NODE_MS);
+    if (await waitAtMost(succeeds, limitMs)) return;
+    const others = connection.keyPerPrimary(prefix + PROBE_STEM, limitMs).then((keys) => anySuccess(keys.map(probe)));
     await anySuccess([first, others]);
 }
 
@@ -116,14 +121,14 @@ async function callAnyPrimary(
 }
 
 /**
- * Resolves at the first success, so that an unavailable Cluster node does not prevent opening. Rejects at the first
- * error that no retry can cure, so that a silent node does not hide a wrong configuration.
+ * Resolves at the first success, so that one Cluster node that is unavailable, or refuses the user, does not prevent
+ * opening. If all requests fail, it prefers a refusal to an outage, because no retry can cure a refusal.
  */
-function anySuccess(requests: readonly Promise<unknown>[]): Promise<unknown> {
-    return new Promise((resolve, reject) => {
-        for (const request of requests) request.catch((error: Error) => isTransientError(error) || reject(error));
-        Promise.any(requests).then(resolve, ({ errors }: { errors: [Error, ...Error[]] }) =>
-            reject(errors.find((error) => isLockError(error, 'SERVER_REFUSED')) ?? errors[0]),
-        );
-    });
+async function anySuccess(requests: readonly Promise<unknown>[]): Promise<void> {
+    try {
+        await Promise.any(requests);
+    } catch (error) {
+        const { errors } = error as { errors: [Error, ...Error[]] };
+        throw errors.find((failure) => isLockError(failure, 'SERVER_REFUSED')) ?? errors[0];
+    }
 }

@@ -63,6 +63,32 @@ suite('A new client of a Cluster that works without one of its primaries', () =>
         test('opens for a user who may access only the keys of the application', async () => {
             await assertLocks(await userWith(`~${KEY}*`));
         });
+    }
+
+    suite('because that primary is frozen', () => {
+        setup(() => failed.pause());
+
+        openingContract();
+
+        test('opens when that primary answers again, although the others have refused the user', async () => {
+            const user = await userWith('~*', '-evalsha');
+            failed.resume();
+            await failed.client.call('ACL', 'SETUSER', 'locks', 'on', '>secret', '~*', '+@all');
+            const { client } = await cluster.primaryOf(KEY);
+            await client.call('ACL', 'LOG', 'RESET');
+            failed.pause();
+            const opening = openLock({ ...settings, ...user });
+            await waitFor(async () => ((await client.call('ACL', 'LOG')) as unknown[]).length > 0);
+            failed.resume();
+            await opening;
+        });
+    });
+
+    // This suite must be last: the primary would restart without its slots.
+    suite('because that primary was killed', () => {
+        suiteSetup(() => failed.kill());
+
+        openingContract();
 
         for (const [command, option, code] of [
             ['evalsha', {}, 'SERVER_REFUSED'],
@@ -76,19 +102,6 @@ suite('A new client of a Cluster that works without one of its primaries', () =>
                 );
             });
         }
-    }
-
-    suite('because that primary is frozen', () => {
-        setup(() => failed.pause());
-
-        openingContract();
-    });
-
-    // This suite must be last: the primary would restart without its slots.
-    suite('because that primary was killed', () => {
-        suiteSetup(() => failed.kill());
-
-        openingContract();
 
         test('fails its health check and its listing, and names that primary', async () => {
             const lock = await openLock(settings);
