@@ -14,7 +14,7 @@ const SUBSCRIPTION_POLL_INTERVAL_MS = 10;
 
 export interface Observations {
     readonly settings: Settings;
-    /** One for each Redlock node, otherwise exactly one. */
+    /** One for each Redlock node, otherwise one. Each unreachable primary of a Cluster adds a failed one. */
     readonly connections: readonly ConnectionObservation[];
     /** Every primary behind the connections that could be opened. */
     readonly primaries: readonly PrimaryObservation[];
@@ -47,7 +47,7 @@ export async function observe(target: Target, key: string): Promise<Observations
     ]);
     return {
         settings,
-        connections: results.map(([connection]) => connection),
+        connections: results.flatMap(([observations]) => observations),
         primaries: results.flatMap(([, primaries]) => primaries),
         locking,
     };
@@ -61,7 +61,7 @@ async function observeLocking(target: Target, key: string, settings: Settings): 
         });
         return { status: 'works', clockSkew };
     } catch (error) {
-        return { status: 'failed', reason: (error as Error).message };
+        return failed(error);
     }
 }
 
@@ -91,19 +91,21 @@ async function exerciseLock(
 async function observeConnection(
     connection: RedisConnection,
     settings: Settings,
-): Promise<[ConnectionObservation, PrimaryObservation[]]> {
+): Promise<[ConnectionObservation[], PrimaryObservation[]]> {
     const store = new RedisStore(connection, settings);
     try {
         await store.open(IGNORE_EVENTS);
         await store.subscribe(createClientId());
         await awaitSubscription(connection, settings);
-        const primaries = await Promise.all(
+        const results = await Promise.allSettled(
             (await connection.primaries()).map((primary) => observePrimary(primary, connection)),
         );
         const { address, isSubscribed } = connection;
-        return [{ status: 'connected', address, receivesNotifications: isSubscribed }, primaries];
+        const failures = results.flatMap((result) => (result.status === 'rejected' ? [failed(result.reason)] : []));
+        const primaries = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
+        return [[{ status: 'connected', address, receivesNotifications: isSubscribed }, ...failures], primaries];
     } catch (error) {
-        return [{ status: 'failed', reason: (error as Error).message }, []];
+        return [[failed(error)], []];
     } finally {
         store.close();
     }
@@ -128,4 +130,8 @@ async function observePrimary(primary: Primary, { isCluster }: RedisConnection):
         ([, name = '', value = '']) => [name, value] as const,
     );
     return { address: primary.address, info: Object.fromEntries(fields) };
+}
+
+function failed(error: unknown): { readonly status: 'failed'; readonly reason: string } {
+    return { status: 'failed', reason: (error as Error).message };
 }

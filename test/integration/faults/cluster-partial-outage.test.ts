@@ -111,10 +111,11 @@ suite('A new client of a Cluster that works without one of its primaries', () =>
             }
         });
 
-        test('is told of that primary by redis-lock doctor', async () => {
+        test('is told of that primary by redis-lock doctor, which still checks the others', async () => {
             const uri = uriOf(survivors[0] ?? assert.fail());
             const { stdout } = await runCli(['doctor', '--set', 'options.topology=cluster'], { uri });
             assert.match(stdout, new RegExp(`^error +connection .*:${failed.port} `, 'm'));
+            assert.match(stdout, /^ok +eviction /m);
         });
 
         test('fails to open if the other primaries answer CLUSTERDOWN', async () => {
