@@ -20,6 +20,8 @@ export interface Tenure {
     renewedByOwnerAt?: number;
     /** If the server has lost the key or an extension of it, the latest expiry that it has forgotten. Otherwise 0. */
     lostExpiry: number;
+    /** The holder ids that have requested the key since the grant, and so have been told of an expiry. */
+    readonly seenBy: Set<string>;
 }
 
 /** What has happened on one server. */
@@ -118,6 +120,9 @@ export class Ledger implements ServerObserver {
         for (const tenure of script === 'RENEW_BY_OWNER' ? this.currentTenures(server, key) : []) {
             if (tenure.endsAt !== expiries.get(tenure)) tenure.renewedByOwnerAt = this.#time.now;
         }
+        for (const { grantedAt, seenBy } of script === 'ACQUIRE' ? this.currentTenures(server, key) : []) {
+            if (grantedAt < Infinity) seenBy.add(args[0] ?? '');
+        }
         if (server !== this.#failover?.deposed || server.redis.isReplica) return;
         for (const holderId of holderIdsOf(call)) {
             this.#splitHolderIds.add(holderId);
@@ -171,6 +176,7 @@ export class Ledger implements ServerObserver {
                 endsAt,
                 releasedAt: Infinity,
                 lostExpiry: 0,
+                seenBy: new Set(),
             });
         }
         for (const tenure of this.currentTenures(server, key)) {

@@ -209,7 +209,7 @@ export class ProgressChecker {
         if (time.now < Math.max(wait.startedAt + PROMPT_MS, disturbedUntil + WAIT_RECOVERY_MS)) return;
         if (wait.keys.length > 1) this.#checkMultiKeyWait(wait);
         if (wait.keys.some((key) => time.now <= this.#inUseUntil(key, wait) + PROMPT_MS)) return;
-        if (wait.keys.some((key) => this.#isBlocked(key))) return;
+        if (wait.keys.some((key) => this.#isBlocked(key) || this.#mayHaveMissedExpiry(key, wait))) return;
         this.#reportViolation(`lock ${wait.keys.join()} stayed unused while ${wait.machine?.name} was waiting`);
     }
 
@@ -292,6 +292,22 @@ export class ProgressChecker {
         );
     }
 
+    /**
+     * Whether the last holder got the key after the waiter's last poll, and has let it expire. Nothing announces an
+     * expiry, so the waiter finds the free key only at its next poll.
+     */
+    #mayHaveMissedExpiry(key: string, wait: Wait): boolean {
+        const { servers, time } = this.#simulator;
+        const tenure = servers[0] && this.#history.ledger.tenures(servers[0], key).at(-1);
+        if (tenure === undefined) return false;
+        const { endsAt, grantedAt, releasedAt, seenBy } = tenure;
+        const hasExpired = grantedAt < endsAt && endsAt <= time.now && releasedAt === Infinity;
+        const hasPolled = [...seenBy].some((holderId) =>
+            this.#belongsTo({ holderId, holder: parseHolderId(holderId) }, wait),
+        );
+        return hasExpired && wait.startedAt < grantedAt && !hasPolled && time.now < grantedAt + WAIT_RECOVERY_MS;
+    }
+
     /** The patience that a call can have in the attempt to which a tenure belongs, judging by its earlier attempts. */
     #maxPatience(claim: Claim, current: Tenure): number {
         const { disturbedUntil, servers } = this.#simulator;
@@ -354,7 +370,7 @@ export class ProgressChecker {
         );
     }
 
-    #belongsTo({ holder, holderId }: Tenure, { machine, traceId }: Claim | Wait): boolean {
+    #belongsTo({ holder, holderId }: Pick<Tenure, 'holder' | 'holderId'>, { machine, traceId }: Claim | Wait): boolean {
         return holder?.traceId === traceId && this.#machineOf(holderId) === machine;
     }
 
