@@ -20,8 +20,10 @@ export interface Tenure {
     renewedByOwnerAt?: number;
     /** If the server has lost the key or an extension of it, the latest expiry that it has forgotten. Otherwise 0. */
     lostExpiry: number;
-    /** The holder ids that have requested the key since the grant, and so have been told of an expiry. */
+    /** The holder ids that have requested the key since the grant, or since the release if there has been one. */
     readonly seenBy: Set<string>;
+    /** The waiter that was first in the queue after the release. Only that one is notified of a retention. */
+    nextWaiterId?: string;
 }
 
 /** What has happened on one server. */
@@ -109,8 +111,16 @@ export class Ledger implements ServerObserver {
             // As for the script, a key in its last millisecond is no longer held.
             const isHeld = ({ endsAt, holderId }: Tenure): boolean =>
                 holderId === args[0] && endsAt > this.#time.now + 1;
-            for (const tenure of this.tenures(server, key).filter(isHeld))
+            for (const tenure of this.tenures(server, key).filter(isHeld)) {
                 tenure.releasedAt = Math.min(tenure.releasedAt, this.#time.now);
+                tenure.seenBy.clear();
+                [tenure.nextWaiterId] = server.redis.call(
+                    'zrangebyscore',
+                    scriptKeysFor(key)[1],
+                    '1',
+                    '+inf',
+                ) as string[];
+            }
         } else if (socket.wasBroken && socket.openedAt < connectedAt) {
             this.overtakenCalls.push(call);
             for (const holderId of holderIdsOf(call)) strays.add(holderId);

@@ -293,19 +293,26 @@ export class ProgressChecker {
     }
 
     /**
-     * Whether the last holder got the key after the waiter's last poll, and has let it expire. Nothing announces an
-     * expiry, so the waiter finds the free key only at its next poll.
+     * Whether the key has expired at a time of which the waiter was not told, so that it finds the free key only at its
+     * next poll. That happens if one of the following has taken place since its last poll:
+     *
+     * - A new holder got the key, and has let it expire.
+     * - A release retained the key, and notified a waiter that crashed before the retention ended.
      */
     #mayHaveMissedExpiry(key: string, wait: Wait): boolean {
         const { servers, time } = this.#simulator;
-        const tenure = servers[0] && this.#history.ledger.tenures(servers[0], key).at(-1);
-        if (tenure === undefined) return false;
-        const { endsAt, grantedAt, releasedAt, seenBy } = tenure;
-        const hasExpired = grantedAt < endsAt && endsAt <= time.now && releasedAt === Infinity;
-        const hasPolled = [...seenBy].some((holderId) =>
-            this.#belongsTo({ holderId, holder: parseHolderId(holderId) }, wait),
-        );
-        return hasExpired && wait.startedAt < grantedAt && !hasPolled && time.now < grantedAt + WAIT_RECOVERY_MS;
+        const tenures = servers[0] ? this.#history.ledger.tenures(servers[0], key) : [];
+        return tenures.some(({ endsAt, grantedAt, nextWaiterId = '', releasedAt, seenBy }, index) => {
+            const expirySetAt = releasedAt === Infinity ? grantedAt : releasedAt;
+            if (expirySetAt < wait.startedAt || time.now > expirySetAt + WAIT_RECOVERY_MS) return false;
+            const idleUntil = tenures[index + 1]?.startedAt ?? Infinity;
+            const hasExpired = expirySetAt < endsAt && endsAt < Math.min(idleUntil, time.now);
+            if (!hasExpired || time.now > idleUntil + PROMPT_MS) return false;
+            if (releasedAt < Infinity && (this.#machineOf(nextWaiterId)?.crashedAt ?? Infinity) > endsAt) return false;
+            return ![...seenBy].some((holderId) =>
+                this.#belongsTo({ holderId, holder: parseHolderId(holderId) }, wait),
+            );
+        });
     }
 
     /** The patience that a call can have in the attempt to which a tenure belongs, judging by its earlier attempts. */
