@@ -97,7 +97,8 @@ export class RedisCluster {
         const known = `cluster_known_nodes:${this.servers.length}`;
         const isReady = async ({ client }: RedisServer): Promise<boolean> => {
             const info = await client.cluster('INFO');
-            return info.includes('cluster_state:ok') && info.includes(known);
+            // Without full coverage, the state is `ok` even while a node has not heard of some slots.
+            return ['cluster_state:ok', `cluster_slots_assigned:${SLOTS}`, known].every((line) => info.includes(line));
         };
         await waitFor(async () => !(await Promise.all(this.servers.map(isReady))).includes(false));
     }
