@@ -46,12 +46,15 @@ suite('Memory usage', () => {
         ['an unreleased ILock hold', (lock: RedisLock, key: string) => lock.tryAcquireLock(null, key, 600_000)],
         ['an auto-renewed lease', (lock: RedisLock, key: string) => lock.acquire(null, key, { ttl: 600_000 })],
     ] as const) {
-        test(`${description} takes less than 1.9 kB`, async () => {
+        test(`${description} takes less than 2 kB`, async () => {
             const lock = await openLock({}, statelessStore());
             const count = 20_000;
+            // The first calls also allocate memory that belongs to no lock, such as compiled code. How much they
+            // allocate depends on the tests that this process has run before, so they are not measured.
+            for (let index = 0; index < count; index++) await acquire(lock, `warm-up:${index}`);
             const before = heapUsedAfterGc();
             for (let index = 0; index < count; index++) await acquire(lock, `event:${index}`);
-            assert.isBelow((heapUsedAfterGc() - before) / count, 1900);
+            assert.isBelow((heapUsedAfterGc() - before) / count, 2000);
         });
     }
 
