@@ -109,3 +109,35 @@ suite('A Cluster whose only seed has died, while another node answers CLUSTERDOW
         await assertLocksOn(successor, lock);
     });
 });
+
+suite('A Cluster whose only seed has died, while two other nodes answer CLUSTERDOWN', () => {
+    // Each attempt starts from only one of the two nodes, so they must take turns for the client to find the second.
+    test('is found again if only the second of those nodes survives', async () => {
+        const [seed, lost, survivor] = await Promise.all([
+            startNode([0]),
+            startNode(ALL_SLOTS.slice(1, 8192)),
+            startNode(ALL_SLOTS.slice(8192)),
+        ]);
+        for (const { host, port } of [lost, survivor]) await seed.client.cluster('MEET', host, port);
+        await Promise.all([seed, lost, survivor].map((node) => waitForState(node, 'ok')));
+        const deadIds = await Promise.all([seed, lost].map(({ client }) => client.cluster('MYID')));
+        const proxy = await TcpProxy.start(seed.port);
+        const lock = await openLock({ ...proxy.settings, ...CLUSTER });
+
+        // The two nodes keep the dead seed in their slot map, so the client prefers it to them once they are down.
+        await seed.stop();
+        await Promise.all([lost.client.cluster('DELSLOTS', 1), survivor.client.cluster('DELSLOTS', 8192)]);
+        await Promise.all([waitForState(lost, 'fail'), waitForState(survivor, 'fail')]);
+        const connections = proxy.connectionCount;
+        // These keys are on different nodes.
+        await Promise.all(['a', 'b'].map((key) => assertRejects(lock.tryAcquire(null, key), 'CONNECTION_FAILED')));
+        await waitFor(() => proxy.connectionCount > connections);
+
+        await lost.stop();
+        for (const id of deadIds) await survivor.client.cluster('FORGET', id);
+        await survivor.client.cluster('FLUSHSLOTS');
+        await survivor.client.cluster('ADDSLOTS', ...ALL_SLOTS);
+
+        await assertLocksOn(survivor, lock);
+    });
+});
