@@ -111,6 +111,15 @@ suite('A new client of a Cluster that works without one of its primaries', () =>
             }
         });
 
+        test('does not let a listing wait for the slot map beyond command_timeout', async () => {
+            const timeouts = { 'options.command_timeout': 2000, 'options.connect_timeout': 3_600_000 };
+            const lock = await openLock({ ...settings, ...timeouts });
+            for (const survivor of survivors) survivor.pause();
+            // This failure makes ioredis drop the node, so that the next listing must read the slot map.
+            await assertRejects(lock.list(null, '*'), 'CONNECTION_FAILED');
+            await assertRejects(lock.list(null, '*'), 'CONNECTION_FAILED');
+        });
+
         test('is told of that primary by redis-lock doctor, which still checks the others', async () => {
             const uri = uriOf(survivors[0] ?? assert.fail());
             const { stdout } = await runCli(['doctor', '--set', 'options.topology=cluster'], { uri });
