@@ -318,7 +318,9 @@ export class Caller {
         const election = this.#lock.campaign(request.context, request.keys, options, async (lease) => {
             endWait();
             if (staysUntilElected) resignLater();
-            const section = this.#beginSection(lease, { ...request, options, requestedAt });
+            // A leader has a renew deadline by default.
+            const terms = { ...options, renewDeadline: renewDeadline ?? (lease.ttl * 2) / 3 };
+            const section = this.#beginSection(lease, { ...request, options: terms, requestedAt });
             const endTerm = (): void => {
                 section.finish();
                 // The wait for the next term starts when this one ends.
@@ -373,6 +375,7 @@ export class Caller {
             }
             section.finish();
             this.#checker.reports.dispossess(lease.holderId);
+            this.#checker.ledger.forcedHolderIds.add(lease.holderId);
             const release = (): Promise<boolean> =>
                 this.#open().then(() => this.#lock.forceRelease(null, key, { owner }));
             while (!(await this.#completes(release()))) await time.sleep(100);
@@ -471,7 +474,7 @@ export class Caller {
 
     #beginSection(lease: Lease, { limit, options, requestedAt }: Request): Section {
         const { hasHeartbeats, random } = this.#simulator;
-        const { autoRenew = true, minHoldTime = 0, owner } = options;
+        const { autoRenew = true, minHoldTime = 0, owner, renewDeadline } = options;
         // Whatever the kind of lock, these meet its holder at work, its release, or the holders that follow.
         if (hasHeartbeats && owner !== undefined) {
             for (const delayMs of [0, random.between(0, 400)]) this.#sendHeartbeat(lease.key, owner, delayMs);
@@ -479,7 +482,7 @@ export class Caller {
         this.#checker.reports.watch(lease, minHoldTime);
         const handles: Section['handles'] = [lease];
         const isHeld = (): boolean => handles.some((handle) => handle.isHeld());
-        const grant = { limit, requestedAt, minHoldTime, isHeld, lease, autoRenew };
+        const grant = { limit, requestedAt, minHoldTime, isHeld, lease, autoRenew, renewDeadline };
         const finishers = lease.keys.map((key) =>
             this.#checker.recordGrant({ ...grant, key, fencingToken: lease.fencingTokenFor(key) }),
         );

@@ -81,7 +81,7 @@ export class FakeServer {
 
     constructor(time: VirtualTime, name: string, clockSkewMs: number) {
         this.#time = time;
-        this.machine = new Machine(name, 1, clockSkewMs);
+        this.machine = new Machine(time, name, 1, clockSkewMs);
         this.redis = new FakeRedis(() => Math.floor((time.now + clockSkewMs) * 1000));
     }
 

@@ -21,6 +21,7 @@ interface Grant {
     readonly minHoldTime?: number;
     readonly lease?: Lease;
     readonly autoRenew?: boolean;
+    readonly renewDeadline?: number | undefined;
     readonly isHeld: () => boolean;
 }
 
@@ -91,6 +92,7 @@ export class InvariantChecker {
     recordForcedRelease(key: string, holderId: string): void {
         this.#forcedReleases.push({ key, holderId, seenAt: this.#simulator.time.now });
         this.reports.dispossess(holderId);
+        this.ledger.forcedHolderIds.add(holderId);
     }
 
     /** Exempts all grants so far from mutual exclusion, after a fault that the lock does not claim to survive. */
@@ -230,14 +232,27 @@ export class InvariantChecker {
     }
 
     #checkNotLost(hold: Hold): void {
-        const { autoRenew, key, lease, requestedAt } = hold;
-        if (lease === undefined || !autoRenew || this.#isRevoked(hold) || wasClientStopped(hold)) return;
+        const { autoRenew, key, lease } = hold;
+        if (lease === undefined || !autoRenew || wasClientStopped(hold)) return;
+        // A lease on several keys ends with any one of them.
+        const isRevoked = (leaseKey: string): boolean =>
+            this.#isRevoked({ ...hold, key: leaseKey, fencingToken: lease.fencingTokenFor(leaseKey) });
+        if (lease.keys.some(isRevoked)) return;
         // A lease must outlast the reconnect delay, which backs off to 1 s if the server restarts repeatedly.
         const minimumTtl = this.#simulator.restartCount > 1 ? 2000 : 500;
         const mustSurviveFaults = !this.#simulator.isDisruptive && lease.ttl >= minimumTtl;
-        if (!mustSurviveFaults && this.#simulator.wasDisturbedSince(requestedAt)) return;
         const isLost = !lease.isHeld() && isLockError(lease.signal.reason, 'LOCK_LOST');
-        if (isLost) this.reportViolation(`lock ${key} was lost despite automatic renewal`);
+        if (!isLost || (!mustSurviveFaults && this.#isLossExcused(hold, lease.ttl))) return;
+        this.reportViolation(`lock ${key} was lost despite automatic renewal`);
+    }
+
+    /** Whether docs/guarantees.md allows the loss of a renewed lease, under "Leases". */
+    #isLossExcused({ machine, renewDeadline = Infinity, requestedAt }: Hold, ttl: number): boolean {
+        if (machine === null) return false;
+        if (machine.clockJumpedAt >= requestedAt) return true;
+        const [renewalIntervalMs, retryDelayMs] = [ttl / 3, ttl / 10];
+        const outageMs = this.#simulator.longestOutageSince(machine, requestedAt, renewalIntervalMs);
+        return outageMs > 0 && outageMs + retryDelayMs >= Math.min(ttl - renewalIntervalMs, renewDeadline / 2);
     }
 
     /** Catches a renewal that arrives after the release, and reclaims or extends the lock. */

@@ -2,7 +2,11 @@ import { parseHolderId } from '../../src/store/holderId';
 import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { SHARED_VALUE } from '../../src/store/redis/scripts';
 import type { FakeServer, ScriptCall, ServerObserver } from './FakeServer';
+import { MAX_CLOCK_DRIFT } from './Simulator';
 import type { Machine, VirtualTime } from './VirtualTime';
+
+/** After a reconnect, a client repeats the releases of this period before it lost its connection. */
+const REPEATED_PERIOD_MS = 5000;
 
 /** An uninterrupted period during which a server had a key held or reserved under one holder id. In true time. */
 export interface Tenure {
@@ -45,12 +49,16 @@ export class Ledger implements ServerObserver {
      * They stand for what a proxy has accepted, which no client can recall. A socket that the client gave up is no excuse.
      */
     readonly overtakenCalls: ScriptCall[] = [];
+    /** The holder ids for which `forceRelease` has been called. */
+    readonly forcedHolderIds = new Set<string>();
     readonly #time: VirtualTime;
     readonly #records = new Map<FakeServer, ServerRecord>();
     #failover: { readonly deposed: FakeServer; readonly promoted: FakeServer } | undefined;
     readonly #splitHolderIds = new Set<string>();
     /** By holder id and key. */
     readonly #lastPolls = new Map<string, { readonly call: ScriptCall; readonly ranAt: number }>();
+    /** By holder id and key. */
+    readonly #lastReleases = new Map<string, { readonly call: ScriptCall; readonly ranAt: number }>();
     /** By holder id. */
     readonly #firstPollTimes = new Map<string | undefined, number>();
 
@@ -74,6 +82,20 @@ export class Ledger implements ServerObserver {
     /** The holder ids that the server may have although their clients have done everything to remove them. */
     strays(server: FakeServer): ReadonlySet<string> {
         return this.#recordOf(server).strays;
+    }
+
+    /**
+     * If only the deposed primary has run the last release of a holder id, returns when its client lost that connection.
+     * The client must then repeat the release. Returns Infinity if it need not, as docs/design.md explains under
+     * "Releases that a failover undoes".
+     */
+    mustRepeatReleaseAfter(holderId: string, key: string): number {
+        const release = this.#lastReleases.get(`${holderId} ${key}`);
+        if (release === undefined || release.call.server !== this.#failover?.deposed) return Infinity;
+        if (this.forcedHolderIds.has(holderId)) return Infinity;
+        if (this.overtakenCalls.some((call) => holderIdsOf(call).includes(holderId))) return Infinity;
+        const { closedAt } = release.call.socket;
+        return closedAt - release.ranAt < REPEATED_PERIOD_MS * (1 - MAX_CLOCK_DRIFT) ? closedAt : Infinity;
     }
 
     /** Whether a deposed primary has changed or confirmed anything for this holder id, unknown to the new primary. */
@@ -108,6 +130,7 @@ export class Ledger implements ServerObserver {
         if (script === 'ACQUIRE' && args[2] && !this.#firstPollTimes.has(args[0]))
             this.#firstPollTimes.set(args[0], this.#time.now);
         if (script === 'RELEASE') {
+            this.#lastReleases.set(`${args[0]} ${key}`, { call, ranAt: this.#time.now });
             // As for the script, a key in its last millisecond is no longer held.
             const isHeld = ({ endsAt, holderId }: Tenure): boolean =>
                 holderId === args[0] && endsAt > this.#time.now + 1;

@@ -183,7 +183,7 @@ export class ProgressChecker {
                         RELEASE_RECOVERY_MS;
                     if (time.now < recoveredAt || time.now < this.#neededUntil(holderId, key) + PROMPT_MS) continue;
                     if (time.now < recoveredAt + this.#retentionRequestedBefore(holderId, recoveredAt)) continue;
-                    if (this.#isUnreleasable(holderId, server)) continue;
+                    if (this.#isUnreleasable(holderId, server) && !this.#isRepetitionOverdue(holderId, key)) continue;
                     const state = holders.includes(holderId) ? 'locked for' : 'awaited by';
                     this.#reportViolation(`lock ${key} is ${state} a call that has ended (${holderId})`);
                 }
@@ -366,6 +366,14 @@ export class ProgressChecker {
         const requestedAt = claim?.requestedAt ?? 0;
         const disturbedUntil = Math.max(machine.disturbedUntil, server.machine.disturbedUntil);
         return machine.closedAt >= requestedAt && disturbedUntil + RELEASE_RECOVERY_MS >= requestedAt;
+    }
+
+    /** Whether a failover has undone a release, and a running client has had the time to repeat that release. */
+    #isRepetitionOverdue(holderId: string, key: string): boolean {
+        const machine = this.#machineOf(holderId);
+        if (machine === undefined || machine.isDead || machine.closedAt > 0) return false;
+        const disconnectedAt = this.#history.ledger.mustRepeatReleaseAfter(holderId, key);
+        return this.#simulator.time.now > disconnectedAt + RELEASE_RECOVERY_MS;
     }
 
     /** Each call has its own trace id, except that nested calls inherit theirs, and `ILock` calls share one. */

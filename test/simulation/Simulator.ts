@@ -18,6 +18,12 @@ export const FAULT_WINDOW_MS = 3000;
 /** After a fault, a client reconnects within 1 s, and retries its releases 200 ms later. */
 export const RELEASE_RECOVERY_MS = 1500;
 
+/** A client begins to reconnect at most this long after a fault. */
+const MAX_RECONNECT_DELAY_MS = 1000;
+
+/** A new connection is ready after a few round trips. */
+const HANDSHAKE_MS = 20;
+
 /** After a fault, a waiter may have missed its notification, and polls within 2 s, plus 10 ms for each position. */
 export const WAIT_RECOVERY_MS = 2500;
 
@@ -205,6 +211,32 @@ export class Simulator {
         return this.disturbedUntil + RELEASE_RECOVERY_MS >= time;
     }
 
+    /**
+     * The length of the longest outage that a machine has had since that time. An outage begins with a fault of the
+     * machine or of a server, and lasts until the client has reconnected.
+     *
+     * @param minGapMs two outages count as one if less time lies between them
+     */
+    longestOutageSince(machine: Machine, time: number, minGapMs: number): number {
+        const sockets = this.#socketsOf(machine);
+        const servers = new Set([...this.servers, ...sockets.map(({ server }) => server)]);
+        const disturbances = [
+            ...machine.disturbances,
+            ...[...servers].flatMap((server) => server.machine.disturbances),
+        ];
+        let [longestMs, startedAt, endedAt] = [0, time, -Infinity];
+        for (const { from, until } of disturbances.sort((a, b) => a.from - b.from)) {
+            const reconnectsBy = until + MAX_RECONNECT_DELAY_MS / machine.clockRate;
+            const reconnectTimes = sockets
+                .filter(({ closedAt }) => closedAt >= from && closedAt <= reconnectsBy)
+                .map((closed) => Math.min(this.#replacedAt(closed), reconnectsBy) + HANDSHAKE_MS);
+            if (from > endedAt + minGapMs) startedAt = Math.max(from, time);
+            endedAt = Math.max(endedAt, until, ...reconnectTimes);
+            longestMs = Math.max(longestMs, endedAt - startedAt);
+        }
+        return longestMs;
+    }
+
     /** Whether any client has been unable to use a server since that time. A mere delay does not count. */
     hasFailedSince(server: FakeServer, time: number): boolean {
         const wasClosed = (socket: FakeSocket): boolean =>
@@ -215,7 +247,12 @@ export class Simulator {
     createMachine(): Machine {
         // Leases tolerate a clock drift of 1%.
         const clockRate = this.faultLevel === 'none' ? 1 : 1 + this.random.between(-8, 8) / 1000;
-        const machine = new Machine(`machine${this.machines.length + 1}`, clockRate, this.random.between(-5000, 5000));
+        const machine = new Machine(
+            this.time,
+            `machine${this.machines.length + 1}`,
+            clockRate,
+            this.random.between(-5000, 5000),
+        );
         this.machines.push(machine);
         return machine;
     }
@@ -300,8 +337,11 @@ export class Simulator {
     /** Steps the wall clock of a machine, or suspends the machine, which stops its monotonic clock. */
     disruptClock(machine: Machine): void {
         machine.disturb(this.time.now);
-        if (this.#clockFault === 'step') machine.clockSkewMs += this.random.between(-5000, 5000);
-        else if (machine.pausedUntil <= this.time.now) {
+        if (this.#clockFault === 'step') {
+            const stepMs = this.random.between(-5000, 5000);
+            machine.clockSkewMs += stepMs;
+            if (stepMs > 0) machine.clockJumpedAt = this.time.now;
+        } else if (machine.pausedUntil <= this.time.now) {
             this.pause(machine);
             machine.suspendedMs += machine.pausedUntil - this.time.now;
         }
@@ -364,6 +404,15 @@ export class Simulator {
         const socket = new FakeSocket(this, server);
         this.#sockets.push(socket);
         return socket;
+    }
+
+    /** When the client next tried to connect to the host of a closed socket, or Infinity. */
+    #replacedAt(closed: FakeSocket): number {
+        const isSuccessor = ({ machine, openedAt, server }: FakeSocket): boolean =>
+            machine === closed.machine &&
+            openedAt >= closed.closedAt &&
+            (server === closed.server || this.hosts.length === 1);
+        return this.#sockets.find(isSuccessor)?.openedAt ?? Infinity;
     }
 
     #socketsOf(machine: Machine): FakeSocket[] {

@@ -6,6 +6,12 @@ const { setImmediate: realSetImmediate } = globalThis;
 /** The true time at which every simulation starts, in milliseconds since the Unix epoch. */
 const START_TIME_MS = Date.UTC(2030, 0);
 
+/** The period in which a fault affects a machine or its connections, in true time. */
+export interface Disturbance {
+    readonly from: number;
+    readonly until: number;
+}
+
 /** A simulated host that runs one process and has its own clocks. */
 export class Machine {
     /** Until this time the machine runs no code, and its timers and incoming data are deferred. */
@@ -17,18 +23,25 @@ export class Machine {
     isOffline = false;
     /** Total time spent suspended, during which the monotonic clock did not advance. */
     suspendedMs = 0;
+    /** When its wall clock last jumped forward. */
+    clockJumpedAt = 0;
     /** The end of the latest fault that affects the machine or its connections. */
     disturbedUntil = 0;
+    readonly disturbances: Disturbance[] = [];
+    readonly #time: VirtualTime;
 
     /**
      * @param clockRate the rate of both clocks relative to true time
      * @param clockSkewMs how far the wall clock is ahead of true time
      */
     constructor(
+        time: VirtualTime,
         readonly name = '',
         readonly clockRate = 1,
         public clockSkewMs = 0,
-    ) {}
+    ) {
+        this.#time = time;
+    }
 
     get isDead(): boolean {
         return this.crashedAt !== Infinity;
@@ -36,6 +49,7 @@ export class Machine {
 
     disturb(until: number): void {
         this.disturbedUntil = Math.max(this.disturbedUntil, until);
+        this.disturbances.push({ from: this.#time.now, until });
     }
 }
 
