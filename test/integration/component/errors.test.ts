@@ -65,7 +65,8 @@ suite('Errors', () => {
             const error = await assertRejects(create('s3cret-typo').open(null), 'SERVER_REFUSED');
             for (const output of [JSON.stringify(error), inspect(error, { depth: 20, showHidden: true })]) {
                 assert.notInclude(output, 's3cret');
-                assert.isBelow(output.length, 2000);
+                // The stack trace repeats the path of the project, which can have any length.
+                assert.isBelow(output.replaceAll(process.cwd(), '').length, 2000);
             }
         });
     }
