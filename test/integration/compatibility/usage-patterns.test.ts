@@ -1,4 +1,7 @@
-/* One test for each lock implementation that this package must be able to replace, using it as its callers would. */
+/*
+ * Uses this lock in the way that the users of five other Redis locks use theirs: with the same kind of deployment,
+ * addresses and calls. None of the other locks runs here. `interoperability.test.ts` tests sharing keys with them.
+ */
 import { assert } from 'chai';
 import { assertRejects } from '../../support/assertRejects';
 import { waitForWaiters } from '../../support/lockState';
@@ -10,7 +13,7 @@ import { waitFor } from '../../support/waitFor';
 const PASSWORD = 's3cret';
 const TTL_MS = 60_000;
 
-suite('Reference systems', () => {
+suite('Usage patterns of other locks', () => {
     test('pip-services: tries and releases a lock with a top-level host and port and a string context', async () => {
         const { host, port, client } = await RedisServer.start();
         const lock = await openLock({ host, port });
