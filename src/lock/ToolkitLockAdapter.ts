@@ -51,7 +51,7 @@ export class ToolkitLockAdapter implements ILock {
             const lease = this.#leases.take(context, key);
             if (lease !== undefined) {
                 if (!lease.isHeld()) this.#warnIfContextIsShared(context, key);
-                await lease.end();
+                await lease.releaseDirectly();
             } else if (this.#leases.isCallerMismatch(context, key)) {
                 const message = 'releaseLock did nothing: lock %s is held under a different context';
                 this.#sessions.telemetry.log('warn', { context, keys: key }, message, formatKeys([key]));

@@ -5,11 +5,11 @@
 import { acquireWhileOpening } from '../acquire/acquireWhileOpening';
 import { Acquisition } from '../acquire/Acquisition';
 import type { AcquireResult, Contention } from '../acquire/Acquisition';
-import { findEnclosingGrant, reenter, reentrySettings } from '../acquire/reentrancy';
+import { findEnclosingLock } from '../acquire/reentrancy';
 import { resume } from '../acquire/resume';
 import { traceIdOf } from '../context';
 import { abortedError, formatKeys, queueFullError, timeoutError, toCallerError } from '../errors';
-import type { Grant } from '../lease/Grant';
+import type { AcquiredLock } from '../lease/AcquiredLock';
 import { LeaseHandle } from '../lease/LeaseHandle';
 import type { Telemetry } from '../observability/Telemetry';
 import { validatedKeys, validatedRequest } from '../request/AcquireRequest';
@@ -45,12 +45,12 @@ async function dispatch<Result>(
     const measurement = telemetry.begin('acquire', call.context, call.keys);
     try {
         const keys = validatedKeys(call);
-        const enclosingGrant = findEnclosingGrant(call.context, keys, sessions.contextKey);
-        const settings = enclosingGrant ? reentrySettings(enclosingGrant) : sessions.settings;
+        const enclosingLock = findEnclosingLock(call.context, keys, sessions.contextKey);
+        const settings = enclosingLock?.reentrySettings() ?? sessions.settings;
         const request = validatedRequest(call, keys, settings);
         if (request.ttl < (call.options.ttl ?? 0)) warnOfCappedTtl(telemetry, request);
         if (request.signal?.aborted) throw abortedError(request.keys);
-        const result = await obtainLease(sessions, request, enclosingGrant);
+        const result = await obtainLease(sessions, request, enclosingLock);
         if (result instanceof LeaseHandle) {
             measurement?.end('acquired');
             return result;
@@ -71,9 +71,9 @@ async function dispatch<Result>(
 function obtainLease(
     sessions: SessionManager,
     request: AcquireRequest,
-    enclosingGrant?: Grant,
+    enclosingLock?: AcquiredLock<LeaseHandle>,
 ): Promise<AcquireResult> {
-    if (enclosingGrant !== undefined) return reenter(enclosingGrant, request);
+    if (enclosingLock !== undefined) return enclosingLock.reenter(request);
     const session = sessions.sessionFor(request.context);
     if (request.isResumption) return session.withStore((store) => resume(session, store, request));
     // Only a call with an explicit timeout retries the opening. Any other call fails as soon as the opening does,

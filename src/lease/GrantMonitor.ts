@@ -33,9 +33,9 @@ interface RenewLimit {
 }
 
 /**
- * Tracks when the lease on one grant ends, and schedules the automatic renewals. Durations are in milliseconds.
+ * Tracks when one grant ends, and schedules the automatic renewals. Durations are in milliseconds.
  *
- * There are two deadlines, and the lease ends at the earlier one:
+ * There are two deadlines, and the grant ends at the earlier one:
  *
  * - The expiry is the inherited {@link Deadline}. Until then, the store has the keys. As the end of `maxHoldTime`
  *   approaches, renewals use a shorter TTL, so that the expiry never moves past that end.
@@ -43,9 +43,9 @@ interface RenewLimit {
  *   But it is computed from the TTL that a renewal asked for, even if `maxHoldTime` has shortened that TTL. Otherwise,
  *   a holder whose renewals all succeed would lose its lease one margin before the end of `maxHoldTime`.
  *
- * The watchdog is a timer that fires when an automatic renewal is due, or when the lease ends.
+ * The watchdog is a timer that fires when an automatic renewal is due, or at the deadline.
  */
-export class LeaseMonitor extends Deadline {
+export class GrantMonitor extends Deadline {
     readonly #onWatchdog: () => void;
     readonly #renewLimit: RenewLimit | undefined;
     #isStopped = false;
@@ -63,7 +63,8 @@ export class LeaseMonitor extends Deadline {
 
     /**
      * @param renewDeadline has no effect unless it is less than `ttl`
-     * @param onWatchdog should act on {@link LeaseMonitor.causeOfExpiry}, and then call {@link LeaseMonitor.keepAlive}
+     * @param onWatchdog called when the watchdog fires. It must end the grant if {@link GrantMonitor.causeOfExpiry}
+     * returns a cause, and then call {@link GrantMonitor.renewAutomatically}.
      */
     constructor(ttl: number, renewDeadline: number, onWatchdog: () => void) {
         super();
@@ -79,6 +80,10 @@ export class LeaseMonitor extends Deadline {
     /** The TTL of the automatic renewals, or 0 if there are none. */
     get renewalTtl(): number {
         return this.#renewalTtl;
+    }
+
+    get isStopped(): boolean {
+        return this.#isStopped;
     }
 
     /** The time until the deadline, or 0 if it has passed or the monitor has been stopped. */
@@ -105,7 +110,7 @@ export class LeaseMonitor extends Deadline {
     }
 
     /**
-     * Whether the lease has ended for lack of a renewal. Either an automatic renewal failed or got no reply, or the
+     * Whether the grant has ended for lack of a renewal. Either an automatic renewal failed or got no reply, or the
      * renew deadline passed before the expiry. Reaching `maxHoldTime` does not count.
      */
     hasFailedToRenew(): boolean {
@@ -140,7 +145,7 @@ export class LeaseMonitor extends Deadline {
      * Extends the deadline after the store has confirmed a renewal. This does not reschedule the watchdog. Otherwise,
      * frequent manual renewals with a short TTL would postpone the automatic renewal indefinitely.
      *
-     * @param ttl the TTL that {@link LeaseMonitor.allowedTtl} returned for `requestedTtl`
+     * @param ttl the TTL that {@link GrantMonitor.allowedTtl} returned for `requestedTtl`
      * @returns false if the confirmation is too late
      */
     confirmRenewal(sentAt: Instant, ttl: number, requestedTtl: number): boolean {
@@ -175,7 +180,7 @@ export class LeaseMonitor extends Deadline {
      *
      * @param renew resolves to whether the lock is still held
      */
-    async keepAlive(renew: (ttl: number) => Promise<boolean>): Promise<void> {
+    async renewAutomatically(renew: (ttl: number) => Promise<boolean>): Promise<void> {
         // Set the watchdog to the deadline first, so that the expiry is reported on time even if the renewal hangs.
         this.#runWatchdogIn(this.remaining());
         if (this.#renewalTtl === 0) return;

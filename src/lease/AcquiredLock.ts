@@ -1,0 +1,385 @@
+import type { Settings } from '../config/settings';
+import { traceIdOf } from '../context';
+import type { LockContext } from '../context';
+import { formatKeys, isTransientError, leaseEndedError, toCallerError } from '../errors';
+import type { Measurement } from '../observability/Telemetry';
+import type { AcquireRequest, LeaseKind } from '../request/AcquireRequest';
+import type { Session, SessionMember } from '../session/Session';
+import type { ListNode } from '../util/LinkedList';
+import { isKeyLost, OWNERSHIP_LOST } from './Grant';
+import type { Grant, Loss, LossListener } from './Grant';
+import { EXPIRED } from './GrantMonitor';
+import { validateReentry } from './validateReentry';
+import type { LockTerms } from './validateReentry';
+
+/**
+ * A nested call normally renews the lock if less than the call's TTL is left. In a multi-key lock, this fraction of the
+ * TTL is enough. A renewal sends one request for each key of the lock, so a loop that re-enters each of 1,000 keys
+ * would otherwise send a million requests.
+ */
+const MULTI_KEY_TTL_FRACTION = 0.9;
+
+/** What a lock needs to know about each of its leases, and what it tells them. `LeaseHandle` documents the members. */
+export interface AttachedLease {
+    readonly key: string;
+    readonly context: LockContext;
+    readonly kind: LeaseKind;
+    readonly ttl: number;
+    readonly autoRenew: boolean;
+    readonly isAffectedByClose: boolean;
+    releaseDirectly(): Promise<boolean>;
+    abortSignal(reason: Error): void;
+    onClosing(): void;
+    onReleaseFoundLoss(): void;
+}
+
+/** Constructs the object that a call receives as its lease on a lock. */
+export type LeaseFactory<Handle extends AttachedLease> = (
+    lock: AcquiredLock<Handle>,
+    request: AcquireRequest,
+) => Handle;
+
+/**
+ * A lock that a caller has received. It shares one {@link Grant} among the lease of that caller and the leases of
+ * nested calls. It keeps the grant renewed while any lease asks for that, and releases the grant with the last lease.
+ * It also tells the leases when the lock is lost or the component is closing, and reports to the telemetry.
+ *
+ *     held ──(last lease released)──▶ released
+ *       │                               │ (the store no longer had the lock)
+ *       └──(the grant is lost)──▶ lost ◀┘
+ *
+ * The grant knows whether it has ended. This class records only why: the lock is lost if it has a {@link Loss}, and
+ * was released if the grant has ended without one.
+ */
+export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, SessionMember, LossListener {
+    readonly owner: string | undefined;
+    readonly permits: number;
+    readonly #grant: Grant;
+    readonly #createLease: LeaseFactory<Handle>;
+    readonly #isElection: boolean;
+    readonly #leases = new Set<Handle>();
+    readonly #holdMeasurement: Measurement | undefined;
+    #interruption: Error | undefined;
+    #loss: (Loss & { isReported: boolean }) | undefined;
+    /** The lock's entry in `session.members`. Present while `close` would have to act on one of the leases. */
+    #membership: ListNode<SessionMember> | undefined;
+    /** The renewal that a nested call in a multi-key lock has started, while that renewal is in flight. */
+    #sharedRenewal: { readonly ttl: number; readonly done: Promise<boolean> } | undefined;
+
+    /** @param grant must have all keys of the request */
+    constructor(grant: Grant, request: AcquireRequest, createLease: LeaseFactory<Handle>) {
+        const { telemetry } = grant.session;
+        this.owner = request.owner;
+        this.permits = request.permits;
+        this.#grant = grant;
+        this.#createLease = createLease;
+        this.#isElection = request.isElection;
+        grant.beginHold(request, this);
+        telemetry.lockAcquired(request.context, request.keys);
+        this.#holdMeasurement = telemetry.begin('hold', request.context, request.keys);
+    }
+
+    get session(): Session {
+        return this.#grant.session;
+    }
+
+    get holderId(): string {
+        return this.#grant.holderId;
+    }
+
+    /** The reason that was passed to {@link AcquiredLock.interrupt}, which asks the work to stop but keeps the lock. */
+    get interruption(): Error | undefined {
+        return this.#interruption;
+    }
+
+    get #isRenewing(): boolean {
+        return this.#grant.renewalTtl > 0;
+    }
+
+    /** Returns undefined unless the key is part of this lock. */
+    fencingTokenFor(key: string): number | undefined {
+        return this.#grant.fencingTokenFor(key);
+    }
+
+    // State
+
+    isHeld(): boolean {
+        return this.#grant.isHeld();
+    }
+
+    isReleased(): boolean {
+        return this.#grant.hasEnded && this.#loss === undefined;
+    }
+
+    /** Whether the lock has expired, or the store has reported that it no longer has the lock. */
+    isLost(): boolean {
+        this.checkExpiry();
+        return this.#loss !== undefined;
+    }
+
+    /** Whether the lock was lost because its automatic renewals failed, got no reply, or missed `renewDeadline`. */
+    hasFailedToRenew(): boolean {
+        this.checkExpiry();
+        return this.#loss?.hasFailedToRenew === true;
+    }
+
+    /**
+     * Whether a critical section under this lock is known to be still running, because its lease has not been released.
+     * Leases of `acquireLock` and `tryAcquireLock` do not count, because their callers often omit the release.
+     */
+    isInUse(): boolean {
+        return [...this.#leases].some(({ kind }) => kind !== 'toolkit');
+    }
+
+    /** Creates the `LOCK_LOST` error that explains why the lock is no longer held. */
+    notHeldError(): Error {
+        this.checkExpiry();
+        return leaseEndedError('LOCK_LOST', this.#grant.keys, this.#loss?.cause ?? 'was released');
+    }
+
+    // Deadline and renewal
+
+    /** Milliseconds until the deadline, or 0 if the lock is not held. */
+    remaining(): number {
+        return this.#grant.remaining();
+    }
+
+    /** Milliseconds until just before the keys can expire in the store, even if the lock is no longer held. */
+    untilExpiry(): number {
+        return this.#grant.untilExpiry();
+    }
+
+    /** Ends the lock as lost if its deadline has passed, which aborts the signals of its leases. */
+    checkExpiry(): void {
+        this.#grant.checkExpiry();
+    }
+
+    /** Ensures that the signals of the leases abort at the deadline, even if the lock is not renewed automatically. */
+    observeExpiry(): void {
+        this.#grant.observeExpiry();
+    }
+
+    /** @returns whether the lock is still held */
+    renew(ttl: number): Promise<boolean> {
+        return this.#grant.renew(ttl);
+    }
+
+    // Leases
+
+    /** Gives a call its own lease on this lock, and starts automatic renewal if the call asks for it. */
+    addLease(request: AcquireRequest): Handle {
+        const lease = this.#createLease(this, request);
+        this.#leases.add(lease);
+        if (lease.isAffectedByClose) {
+            this.#updateMembershipAndRenewal(Math.max(this.#grant.renewalTtl, lease.autoRenew ? lease.ttl : 0));
+        }
+        return lease;
+    }
+
+    /**
+     * Removes a lease, and releases the lock if it was the last one.
+     *
+     * @returns whether the lock was held until now
+     */
+    async removeLease(lease: Handle): Promise<boolean> {
+        if (this.isLost()) {
+            lease.onReleaseFoundLoss();
+            this.#reportLossOnce(lease);
+        }
+        this.#leases.delete(lease);
+        const wasHeld = !this.#grant.hasEnded;
+        if (this.#leases.size > 0) {
+            if (lease.isAffectedByClose) this.onLeaseWithdrawn();
+            return wasHeld;
+        }
+        if (wasHeld) {
+            const wasRenewing = this.#isRenewing;
+            this.#grant.invalidate();
+            this.#onGrantEnded('released', wasRenewing);
+        }
+        // Release even after a loss, which may have affected only some of the keys.
+        const results = await this.#grant.release();
+        for (const result of results) {
+            if (result.status === 'fulfilled' || isTransientError(result.reason)) continue;
+            throw await toCallerError(result.reason, traceIdOf(lease.context), { key: lease.key });
+        }
+        if (!wasHeld) return false;
+        if (!results.some(isKeyLost)) {
+            this.session.telemetry.lockReleased(lease.context, this.#grant);
+            return true;
+        }
+        this.#loss = { cause: OWNERSHIP_LOST, hasFailedToRenew: false, isReported: false };
+        this.#reportLossOnce(lease);
+        lease.onReleaseFoundLoss();
+        return false;
+    }
+
+    /** Recomputes the renewal TTL after a lease has been removed, or has stopped asking for automatic renewal. */
+    onLeaseWithdrawn(): void {
+        let longestTtl = 0;
+        for (const lease of this.#leases) {
+            if (lease.autoRenew) longestTtl = Math.max(longestTtl, lease.ttl);
+            // No lease asks for more than the current renewal TTL, so the search can stop at a lease with that TTL.
+            // Searching all leases each time would take quadratic time with many nested calls.
+            if (longestTtl === this.#grant.renewalTtl) break;
+        }
+        this.#updateMembershipAndRenewal(longestTtl);
+    }
+
+    /** Aborts the signal of every current and future lease, without releasing the lock. */
+    interrupt(reason: Error): void {
+        if (this.#grant.hasEnded) return;
+        this.#interruption ??= reason;
+        for (const lease of this.#leases) lease.abortSignal(reason);
+    }
+
+    /** @param renewalTtl the longest TTL among the leases that ask for automatic renewal, or 0 if none does */
+    #updateMembershipAndRenewal(renewalTtl: number): void {
+        if (this.#grant.hasEnded) return;
+        if (this.#isAffectedByClose()) this.#membership ??= this.session.members.add(this);
+        else this.#leaveSession();
+        const wasRenewing = this.#isRenewing;
+        this.#grant.setRenewalTtl(renewalTtl);
+        if (this.#isRenewing !== wasRenewing) this.#reportRenewalChange();
+    }
+
+    #reportRenewalChange(): void {
+        // A leader is meant to hold its lock indefinitely, so the metrics do not track the age of its lock.
+        this.session.telemetry.renewalChanged(this.#isRenewing, this.#isElection ? undefined : this.#holdMeasurement);
+    }
+
+    // Nested calls
+
+    /**
+     * The defaults for a nested call: the settings of the session that acquired the lock, and the TTL of the lock.
+     * `options.max_hold_time` does not apply, because only the outer call can limit the hold time.
+     */
+    reentrySettings(): Settings {
+        return { ...this.session.settings, ttl: this.#grant.ttl, max_hold_time: 0 };
+    }
+
+    /**
+     * Gives a nested call its own lease, and renews the lock if less time is left than the call asks for. The lease is
+     * added synchronously, so the lock stays held even if the enclosing call returns without awaiting the nested call.
+     *
+     * @throws ConflictException `LOCK_LOST` if the lock is no longer held
+     * @throws BadRequestException `BAD_ARGUMENT` if the lock cannot satisfy the request
+     */
+    async reenter(request: AcquireRequest): Promise<Handle> {
+        const grant = this.#grant;
+        if (!grant.isHeld()) throw this.notHeldError();
+        validateReentry(request, grant, this);
+        const ttl = request.hasExplicitTtl ? request.ttl : grant.ttl;
+        // A nested `acquireLock` or `tryAcquireLock` never keeps the lock renewed, because its caller may forget to
+        // release it.
+        const autoRenew = request.autoRenew && request.kind !== 'toolkit';
+        // If the automatic renewals already maintain this TTL, the call needs no request, so it also works in an outage.
+        const isTtlMaintained = autoRenew && this.#isRenewing && ttl <= grant.ttl;
+        const lease = this.addLease({ ...request, ttl, autoRenew });
+        grant.holdForAtLeast(request.minHoldTime);
+        const acceptedTtl = grant.isMultiKey ? ttl * MULTI_KEY_TTL_FRACTION : ttl;
+        const requiredValidity = Math.max(isTtlMaintained ? 0 : acceptedTtl, request.minHoldTime);
+        if (grant.untilExpiry() >= requiredValidity) return lease;
+        try {
+            // A call with `minHoldTime` needs its own renewal. A renewal that is already in flight was sent before this
+            // call, so its TTL may not cover this call's `minHoldTime`.
+            const canShare = grant.isMultiKey && request.minHoldTime === 0;
+            if (await (canShare ? this.#joinOrStartRenewal(ttl) : grant.renew(ttl))) return lease;
+            throw this.notHeldError();
+        } catch (error) {
+            lease.releaseDirectly().catch(() => false);
+            throw error;
+        }
+    }
+
+    /**
+     * Renews the lock, or joins a renewal in flight that has at least this TTL. A renewal sends one request for each
+     * key, so concurrent nested calls in a multi-key lock should not each start their own.
+     */
+    #joinOrStartRenewal(ttl: number): Promise<boolean> {
+        if (this.#sharedRenewal !== undefined && this.#sharedRenewal.ttl >= ttl) return this.#sharedRenewal.done;
+        const done = this.#grant.renew(ttl).finally(() => {
+            if (this.#sharedRenewal?.done === done) this.#sharedRenewal = undefined;
+        });
+        this.#sharedRenewal = { ttl, done };
+        return done;
+    }
+
+    // Membership in the session
+
+    onClosing(): void {
+        for (const lease of this.#leases) lease.onClosing();
+    }
+
+    onAbandoned(): void {
+        const lease = [...this.#leases].find(({ kind }) => kind === 'scoped');
+        if (lease === undefined) return;
+        const message =
+            'Closing while a callback is still running under lock %s. The lock is no longer renewed, so another ' +
+            'caller can get it once it expires. Await your work before you close the lock.';
+        const { keys } = this.#grant;
+        const names = keys.map((key) => formatKeys([key])).join(', ');
+        this.session.telemetry.log('warn', { context: lease.context, keys }, message, names);
+    }
+
+    /**
+     * Renews at once if automatic renewal is on, because the server may have restarted or been replaced. If the server
+     * no longer has the key, the renewal restores it during the grace period, and otherwise reveals the loss.
+     */
+    onConnectionChange(): void {
+        this.#grant.checkExpiryAndRenew();
+    }
+
+    #isAffectedByClose(): boolean {
+        for (const lease of this.#leases) if (lease.isAffectedByClose) return true;
+        return false;
+    }
+
+    #leaveSession(): void {
+        this.#membership?.remove();
+        this.#membership = undefined;
+    }
+
+    // Ending
+
+    /** Called by the grant when its deadline has passed, or when it has learned that the store no longer has a key. */
+    onLoss(loss: Loss, wasRenewing: boolean): void {
+        this.#loss = { ...loss, isReported: false };
+        this.#onGrantEnded('lost', wasRenewing);
+        // A caller may let a lease without automatic renewal expire on purpose, so such an expiry is not logged here.
+        // If the caller releases the lease afterwards, it has relied on the lock for too long, and `removeLease` logs
+        // the loss then.
+        const isUnexpected = wasRenewing || loss.cause === OWNERSHIP_LOST;
+        const [firstLease] = this.#leases;
+        if (isUnexpected && firstLease !== undefined) this.#reportLossOnce(firstLease);
+        for (const lease of this.#leases) lease.abortSignal(this.notHeldError());
+    }
+
+    #reportLossOnce(lease: Handle): void {
+        if (this.#loss === undefined || this.#loss.isReported) return;
+        this.#loss.isReported = true;
+        const { settings, telemetry } = this.session;
+        const { cause } = this.#loss;
+        // The caller of `acquireLock` gets neither a signal nor an error, so only the log can explain what has happened.
+        const hasOutlastedTtl = cause === EXPIRED && lease.kind === 'toolkit' && !settings.auto_renew;
+        telemetry.lockLost(lease.context, this.#grant.keys, hasOutlastedTtl ? describeLateRelease(lease.ttl) : cause);
+    }
+
+    /**
+     * Leaves the session, and reports the end of the hold. The grant must have ended before this call. The application's
+     * telemetry listeners run synchronously, and could otherwise re-enter a lock that is about to be released.
+     */
+    #onGrantEnded(outcome: 'released' | 'lost', wasRenewing: boolean): void {
+        this.#leaveSession();
+        if (wasRenewing) this.#reportRenewalChange();
+        this.#holdMeasurement?.end(outcome);
+    }
+}
+
+/** Completes the sentence `Lock "key" …` for a lock of `acquireLock` or `tryAcquireLock` that is released too late. */
+function describeLateRelease(ttl: number): string {
+    return (
+        `expired before releaseLock was called, so another caller may have held it meanwhile. Its TTL was ${ttl} ms. ` +
+        'Pass a longer TTL, or set options.auto_renew.'
+    );
+}
