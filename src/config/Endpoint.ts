@@ -34,7 +34,8 @@ const URI_PARAMETERS = ['db', 'family', 'username', 'password', 'tls', 'ssl'];
 /**
  * Converts a resolved connection into an endpoint.
  *
- * @param tlsOption the name of any `options.tls` parameter that is set. Such a parameter turns TLS on.
+ * @param tlsOption the name of an `options.tls` parameter that the user has set, if any. Setting one turns TLS on. The
+ * name appears in the error if another parameter turns TLS off.
  * @throws ConfigException `BAD_OPTION`
  */
 export function readEndpoint(connection: ConfigParams, settings: Settings, tlsOption: string | undefined): Endpoint {

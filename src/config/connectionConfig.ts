@@ -85,8 +85,9 @@ async function lookUp<T>(
 }
 
 /**
- * Returns a copy in which top-level parameters such as `host` and `port` have moved into the `connection` section,
- * unless that section already exists. The toolkit's documentation puts these parameters at the top level.
+ * Returns a copy of the configuration in which a top-level `host` becomes `connection.host`, and likewise for the other
+ * connection parameters. The pip-services documentation shows them at the top level, so we accept that form. If the
+ * configuration already has a `connection` or `connections` section, nothing is moved.
  */
 export function withConnectionSection(config: ConfigParams): ConfigParams {
     const result = new ConfigParams();

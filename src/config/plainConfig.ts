@@ -43,11 +43,11 @@ export function isRedisClient(value: object): boolean {
 }
 
 /**
- * Lists the parameters by their full names. It descends only into known sections, so it terminates even if the object
- * has a cycle.
+ * Flattens a nested configuration into pairs such as `['connection.host', 'localhost']`. It descends only into known
+ * sections, so it terminates even if the object has a cycle.
  *
- * `ConfigParams.fromValue` cannot be used here, because it turns an empty section into a value, and a Buffer into a
- * section.
+ * `ConfigParams.fromValue` also flattens, but it would turn `options: {}` into the string "[object Object]", and a
+ * Buffer into one parameter per byte.
  */
 function flatten(section: object, prefix: string): Entry[] {
     return propertiesOf(section, prefix).flatMap((property): Entry[] => {
@@ -63,8 +63,8 @@ function flatten(section: object, prefix: string): Entry[] {
  * Lists the properties of a section that carry values. `Object.keys` would miss the getters of a class and the defaults
  * of `Object.create(defaults)`, and the lock would then run without its key prefix or without TLS.
  *
- * Methods and non-enumerable data, such as `constructor` and `__esModule`, count only if they have the name of a
- * parameter or a section.
+ * Inherited methods and non-enumerable data, such as `constructor` and `__esModule`, are not configuration. They are
+ * left out, unless they have the name of one of our parameters or sections.
  */
 function propertiesOf(section: object, prefix: string): string[] {
     if (Array.isArray(section)) return Object.keys(section);
@@ -79,7 +79,8 @@ function propertiesOf(section: object, prefix: string): string[] {
 }
 
 function isKnownName(prefix: string, property: string): boolean {
-    // An entry of a list can have any name, so its name proves nothing.
+    // In a list such as `connections`, any name is valid for an entry. The checks below would therefore mistake even
+    // the inherited `constructor` for an entry, so skip them.
     if (LIST_PATTERN.test(prefix)) return false;
     return isValidName(prefix + property, true) || isSectionName(prefix + property);
 }
@@ -119,7 +120,9 @@ function describeMistake(value: object): string | undefined {
 }
 
 /**
- * Rejects `tls: {}`, which turns TLS on in ioredis but not here. It is reported before other wrong names and values.
+ * Rejects an object where the lock expects a TLS switch, as in `connection: { tls: {} }`. That is how ioredis turns TLS
+ * on, but the lock does not support this form. This check runs before the general checks of names and values, so that
+ * the error explains how to turn TLS on.
  */
 function rejectTlsObject([name, value]: Entry): void {
     if (typeof value !== 'object' || value === null) return;
@@ -131,7 +134,8 @@ function validateValue([name, value]: Entry): void {
     if (typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint' || isUint8Array(value))
         return;
     if (typeof value === 'boolean') {
-        // For example, `key_prefix: isTest && 'test:'` would give the prefix "false".
+        // Only on/off parameters accept a boolean. Elsewhere a boolean is an accident: `key_prefix: isTest && 'test:'`
+        // would set the prefix to "false" outside tests.
         if (BOOLEAN_PARAMETER_PATTERN.test(name)) return;
         throw badOption(name, 'must not be true or false. Use undefined to leave it unset.');
     }
@@ -163,7 +167,7 @@ function isTlsOption(name: string): boolean {
 }
 
 function isBlank(value: unknown): boolean {
-    // The contents of an empty file, such as a secret that was not mounted, are blank too.
+    // Convert a Buffer to text first, so that an empty Buffer, as read from an empty secret file, counts as blank.
     const parameterValue = toParameterValue(value);
     return parameterValue === null || (typeof parameterValue === 'string' && parameterValue.trim() === '');
 }

@@ -19,7 +19,7 @@ export function readTlsOptions(settings: Settings): ConnectionOptions {
         const pemOrPath = settings[`tls.${name}`];
         if (pemOrPath === '') continue;
         if (!readPem(pemOrPath).includes('-----BEGIN')) {
-            // The value is not quoted, because it may be a malformed private key.
+            // Keep the value out of the error message, because it may be a malformed private key.
             throw badOption(`options.tls.${name}`, 'must be PEM text or the path of a readable PEM file.');
         }
         Object.defineProperty(options, name, { enumerable: true, get: () => readPem(pemOrPath) });
@@ -45,7 +45,8 @@ export function serverIdentity(options: ConnectionOptions, host: string, configu
     if (isIP(configuredHost)) return {};
     return {
         servername: configuredHost,
-        // The check returns an error or undefined, so this fails only if both names are rejected.
+        // Accept a certificate that is valid for either the IP address or the configured host name. Node's
+        // `checkServerIdentity` returns undefined on success, so `&&` yields an error only if both checks fail.
         checkServerIdentity: (name, certificate) =>
             checkServerIdentity(host, certificate) && checkServerIdentity(name, certificate),
     };
