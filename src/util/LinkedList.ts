@@ -60,7 +60,7 @@ const LIST_COUNT = 256;
 
 /**
  * A fixed number of linked lists, selected by the hash of a name, so that a search by name has to scan only one short
- * list. Using a `Map` instead cost 20% more CPU under load.
+ * list. A `Map` would be simpler, but costs 20% more CPU under load.
  */
 export class ListTable<T extends object> {
     readonly #lists = Array.from<LinkedList<T> | undefined>({ length: LIST_COUNT });
@@ -70,8 +70,8 @@ export class ListTable<T extends object> {
     }
 
     /**
-     * Returns the list for a name, or for a pair of names. Other names can share the list, so filter what you read from
-     * it.
+     * Returns the list that holds the entries for a name, such as a lock key. If `secondName` is given, both names
+     * select the list. Different names can hash to the same list, so the caller must filter the entries that it reads.
      */
     listFor(name: string, secondName = ''): LinkedList<T> {
         return (this.#lists[(hash(name) + hash(secondName)) & (LIST_COUNT - 1)] ??= new LinkedList());

@@ -9,7 +9,10 @@ const DEFAULT_MAX_DELAY_MS = 1000;
 /** The longest pause between two probes of an unavailable server. */
 const MAX_PROBE_DELAY_MS = 200;
 
-/** How many retries are sent at a time after a recovery. A renewal never has to wait behind a larger batch. */
+/**
+ * How many retries are sent at a time when a server has recovered. Sending them all at once could delay a lease
+ * renewal, which shares the connection with them.
+ */
 export const RETRY_BATCH_SIZE = 100;
 
 /**
@@ -37,7 +40,10 @@ export class Backoff {
     }
 }
 
-/** Sends a request and resolves to whether it succeeded, or returns undefined if it is no longer needed. */
+/**
+ * Sends a failed request again, and resolves to true on success. If the request is no longer needed, the function sends
+ * nothing and returns undefined.
+ */
 export type Retry = () => Promise<boolean> | undefined;
 
 /**

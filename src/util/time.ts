@@ -9,8 +9,8 @@ import { performance } from 'node:perf_hooks';
 import timers from 'node:timers';
 
 /**
- * The object in which `@sinonjs/fake-timers` keeps the originals that it has replaced. Each fake refers to this object
- * in its `clock` property. Jest and Vitest both use that package.
+ * The part of a `@sinonjs/fake-timers` clock from which we recover the real `Date` and the real timer functions. Jest
+ * and Vitest fake time with that package. Each faked function points to the clock through its `clock` property.
  */
 interface FakeClock {
     readonly _Date?: DateConstructor;
@@ -21,7 +21,8 @@ const clearTimeout = realTimerFunction('clearTimeout');
 const setImmediate = realTimerFunction('setImmediate');
 const setTimeout = realTimerFunction('setTimeout');
 const { _Date: RealDate = Date } = fakeClockOf(Date) ?? {};
-// Recent versions of fake-timers also override `now` on the real `performance` object, but not on its prototype.
+// We need the real `performance.now`. Recent versions of fake-timers overwrite that method even on the `performance`
+// object of `node:perf_hooks`. So if fake timers are installed, take the method from the untouched prototype.
 const realPerformance = fakeClockOf(globalThis.performance)
     ? (Object.getPrototypeOf(performance) as typeof performance)
     : performance;
