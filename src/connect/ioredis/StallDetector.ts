@@ -36,8 +36,10 @@ export class StallDetector {
     }
 
     /**
-     * Counts silent checks instead of measuring elapsed time. If the event loop was blocked for longer than the
-     * timeout, the reply may already be waiting in the socket, and the connection is healthy.
+     * Destroys the client's socket if commands are pending and several checks in a row have seen no new data.
+     *
+     * Counting checks is safer than measuring elapsed time. If our own event loop was blocked for longer than the
+     * timeout, the connection is healthy, and the reply may be waiting unread in the socket.
      */
     #check({ commandQueue, stream }: NodeClient): void {
         if (stream === undefined) return;

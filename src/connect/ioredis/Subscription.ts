@@ -5,7 +5,10 @@ import { ignoreRepeatedSocketErrors } from './clientEvents';
 import { isClusterClient } from './RedisClient';
 import type { NodeClient, RedisClient } from './RedisClient';
 
-/** Receives each message. A call without a message means that messages may have been lost. */
+/**
+ * Receives each pub/sub message. It is also called without an argument when the subscription starts or stops working,
+ * because messages may have been missed.
+ */
 export type MessageHandler = (message?: string) => void;
 
 /** The longest pause between attempts. It is long, because a proxy or an ACL may never allow SUBSCRIBE or PUBLISH. */
@@ -22,10 +25,14 @@ const DELIVERY_TIMEOUT_MS = 500;
  */
 const MAX_FAILED_ATTEMPTS = 3;
 
-/** Publishes the way the lock scripts do, and returns the number of subscribers that the server counted. */
+/**
+ * A Lua script that publishes a message and returns the number of subscribers. The test uses a script because real
+ * notifications come from scripts too, and a server may forbid PUBLISH there.
+ */
 const PUBLISH_TEST_MESSAGE = `return redis.call('publish', ARGV[1], ARGV[2])`;
 /**
- * An empty message, which is not passed to the handler. The release script also sends it, to see if a client is alive.
+ * The message that tests whether the subscription works. It is not passed to the handler. The release script publishes
+ * the same empty message when it only wants to know whether a waiting client is still subscribed.
  */
 const TEST_MESSAGE = '';
 
@@ -34,7 +41,10 @@ type SubscriptionState =
     | 'inactive'
     /** Subscribed, but there is no evidence that messages from the primary arrive. */
     | 'unconfirmed'
-    /** Messages arrive through replication or the Cluster bus, and PUBLISH does not count this subscriber. */
+    /**
+     * Messages arrive, but the subscriber may be on another server than the one that publishes them, such as a replica
+     * or another Cluster node.
+     */
     | 'relayed'
     /** Subscribed on the server that runs the scripts. */
     | 'direct';
@@ -86,7 +96,10 @@ export class Subscription {
         return this.#state === 'direct';
     }
 
-    /** Whether several attempts in a row have delivered no message. Further attempts continue in the background. */
+    /**
+     * Whether several attempts in a row to subscribe and receive a test message have failed. Further attempts continue
+     * in the background.
+     */
     get hasFailed(): boolean {
         return !this.isActive && this.#failedAttempts >= MAX_FAILED_ATTEMPTS;
     }
@@ -142,7 +155,8 @@ export class Subscription {
         try {
             await subscriber.subscribe(this.#channel);
         } catch {
-            // The next attempt uses a new connection, and with it the latest credentials.
+            // SUBSCRIBE has failed, perhaps because the password has changed. Disconnecting schedules a retry on a new
+            // connection, which uses the latest credentials.
             subscriber.disconnect();
             return;
         }
@@ -167,13 +181,14 @@ export class Subscription {
             .then(Number, (error: unknown) => classifyFailure(error, '', 'open').code);
         const hasArrived = typeof reply === 'number' && (await waitAtMost(arrival, DELIVERY_TIMEOUT_MS));
         if (subscriber !== this.#subscriber || thisTest !== this.#endTest) return;
-        // A failure during an outage, such as a server that is still loading, does not show that pub/sub is
-        // unavailable.
+        // If the test message could not be sent because of an outage, pub/sub itself may be fine. Reset the count of
+        // failures, so that the subscription is not reported as failed.
         if (reply === 'CONNECTION_FAILED') this.#failedAttempts = 0;
         if (!hasArrived) return this.#retryLater(() => this.#sendTestMessage(subscriber));
         this.#failedAttempts = 0;
-        // `reply` is the number of subscribers on the node that ran the test. In a Cluster that is a random node, so
-        // the number does not show whether the node of a lock's key would count this subscriber.
+        // `reply` is the number of subscribers on the server that published the test message. If it is positive, our
+        // subscriber is connected directly to the server that runs the lock scripts. That does not follow in a Cluster,
+        // where the test runs on a random node and each lock script runs on the node of its key.
         if (reply > 0 && !isClusterClient(this.#publisher)) this.#setState('direct');
     }
 

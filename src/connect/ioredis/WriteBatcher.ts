@@ -5,18 +5,22 @@ import type { NodeClient } from './RedisClient';
 /** Batching starts when this many commands await a reply. With fewer commands, batching would leave the server idle. */
 const BATCH_THRESHOLD = 5;
 
-/** The number of commands per socket write. Larger batches keep the client and the server from working in parallel. */
+/**
+ * The number of commands per socket write. With larger batches, the server would sit idle while the client is still
+ * collecting commands.
+ */
 const BATCH_SIZE = 16;
 
 /**
- * Combines the commands of one event loop turn into fewer socket writes, which dominate client time under load.
+ * Combines the commands of one event loop turn into fewer socket writes. Under load, socket writes take most of the
+ * client's time.
  *
- * The auto-pipelining of ioredis has the same purpose, but measured slower.
+ * The auto-pipelining of ioredis has the same purpose, but is slower.
  */
 export class WriteBatcher {
     readonly #client: NodeClient;
     #commandsThisTurn = 0;
-    /** Remembered because the client replaces its socket when it reconnects. */
+    /** The socket that we have corked and must uncork. `client.stream` may be a different socket after a reconnect. */
     #corkedSocket: Socket | undefined;
 
     constructor(client: NodeClient) {
@@ -45,8 +49,8 @@ export class WriteBatcher {
 }
 
 /**
- * Gives a Cluster node a batcher of its own. The batcher runs when ioredis has already chosen the node of a command, so
- * its cost does not depend on the number of nodes.
+ * Batches the writes to one Cluster node. It hooks into the node's `sendCommand`, which ioredis calls after routing a
+ * command, so only the socket that receives the command is corked.
  */
 export function batchWritesOf(node: NodeClient): void {
     const batcher = new WriteBatcher(node);

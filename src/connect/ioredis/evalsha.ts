@@ -2,15 +2,14 @@ import { Command } from 'ioredis';
 import type { Argument, RedisClient } from './RedisClient';
 
 /**
- * Sends one EVALSHA command, and resolves to its reply.
+ * Sends one EVALSHA command, and resolves to its reply. It is a faster equivalent of `client.evalsha`.
  *
- * The `evalsha` method of ioredis passes its arguments to the constructor of `Command`, which copies them with the slow
- * `Array.prototype.flat`. Our arguments are already flat, so we assign them to an empty command instead. With 100
- * callers, that reduced the client's instructions per uncontended lock from 114,000 to 99,000 (Node.js 20).
+ * `client.evalsha` passes its arguments to the constructor of `Command`, which copies them with the slow
+ * `Array.prototype.flat`. Our arguments are already flat, so we assign them to an empty command instead. That saves
+ * about 13% of the client's CPU instructions per uncontended lock.
  *
- * Both ways end in `sendCommand`, which is where a Cluster routes a command and where tracing libraries observe it.
- * The faster way ignores `showFriendlyErrorStack`. That loses nothing, because a lock error keeps only the message of
- * an ioredis error.
+ * The command still goes through `sendCommand`, so Cluster routing and tracing libraries work as usual. The ioredis
+ * option `showFriendlyErrorStack` has no effect here, but our errors discard the stack of an ioredis error anyway.
  */
 export function sendEvalsha(
     client: RedisClient,

@@ -12,8 +12,9 @@ type SlotRange = [first: number, last: number, primary: [host: string, port: num
 const SLOT_COUNT = 16_384;
 
 /**
- * Limits the search for hash tags. The numbers below 110,000 cover all hash slots. The higher limit allows for a stem
- * that contains `{`, which makes part of the stem belong to the hash tag.
+ * To find a key in a given hash slot, `KeyFinder` tries the hash tags `{0}`, `{1}` and so on, up to this limit. The
+ * first 110,000 tags reach every slot. The limit is higher because a `{` in the key prefix changes the text that Redis
+ * hashes, and more tries may then be needed.
  */
 const MAX_HASH_TAG = 300_000;
 
@@ -30,8 +31,8 @@ export function slotOwners(cluster: ClusterClient): SlotOwners {
 }
 
 /**
- * Whether the client lists no node for some primary of its slot map. ioredis drops a node when its connection closes,
- * and lists it again after the next refresh of the map.
+ * Whether the slot map names a primary that is missing from `cluster.nodes()`. ioredis removes a node from that list
+ * when its connection closes, and adds it again only after a refresh of the slot map or a redirection.
  */
 export function hasForgottenPrimary(cluster: ClusterClient): boolean {
     const listed = new Set(cluster.nodes('master').map(clusterAddressOf));
@@ -43,7 +44,8 @@ export function hasForgottenPrimary(cluster: ClusterClient): boolean {
  * does not reply within `limit` milliseconds.
  */
 export async function readSlotOwners(cluster: ClusterClient, limit: number): Promise<SlotOwners> {
-    // A client that is still connecting may have no map to fall back on.
+    // Let a connection attempt finish first. Until then, the client may have no cached slot map, which we need as the
+    // fallback if CLUSTER SLOTS fails.
     if (cluster.status === 'connecting') await new Promise((resolve) => cluster.delayUntilReady(resolve));
     const ranges = await waitAtMost(cluster.call('cluster', 'slots'), limit).catch(() => undefined);
     if (!Array.isArray(ranges) || ranges.length === 0) return slotOwners(cluster);
@@ -60,8 +62,10 @@ export class KeyFinder {
     #tags: readonly number[] = [];
 
     /**
-     * Returns one key per primary. All slots without a primary are treated as if they belonged to one extra primary. If
-     * `owners` is empty, the result is a single key.
+     * Returns keys of the form `stem:{number}`, chosen so that each primary in `owners` serves exactly one of them.
+     *
+     * If some hash slots have no primary, one more key falls into such a slot. If `owners` is empty, as outside a
+     * Cluster, the result is a single key.
      */
     find(stem: string, owners: SlotOwners): string[] {
         const keyFor = (tag: number): string => `${stem}:{${tag}}`;

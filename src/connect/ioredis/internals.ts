@@ -3,7 +3,10 @@
  *
  * Any release may change them, and most of our uses would then stop working without an error. So package.json pins one
  * version, and the lock never drives a client of another copy. Before you change that version, compare each entry with
- * the new source code. The features in parentheses are those whose tests should notice a change.
+ * the new source code.
+ *
+ * The parentheses after an entry name the features or failure scenarios that depend on it. If ioredis changes that
+ * entry, their tests should fail.
  *
  * Members that we use:
  *

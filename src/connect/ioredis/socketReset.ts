@@ -22,19 +22,23 @@ import type { NodeClient } from './RedisClient';
 export function resetAbandonedSockets(client: NodeClient, onUnavailable: () => void): void {
     client.on('connect', () => {
         const socket = client.stream;
-        // A Unix socket needs no reset, because only TCP retransmits. Neither does a socket that was abandoned while it
-        // was connecting, because it carries no request.
+        // Two kinds of socket need no reset. A Unix socket, which has no remote port, never retransmits. A socket that
+        // is already unwritable was closed while it was connecting, so it has sent no request.
         if (socket?.remotePort === undefined || !socket.writable) return;
         if (socket instanceof TLSSocket && tcpHandleOf(socket) === undefined) return onUnavailable();
         const destroy = socket.destroy.bind(socket);
         socket.destroy = (error) => {
-            // `resetAndDestroy` takes no error argument, but it calls `destroy`. Pass the error on through that call.
+            // `reset` ends by calling `socket.destroy()` again, without our error. Make that second call run the
+            // original `destroy` with the error, so that the cause is not lost.
             socket.destroy = () => destroy(error);
             return socket.destroyed ? socket : reset(socket);
         };
-        // `end` must not start a TCP shutdown, because libuv refuses a reset during a shutdown, and the socket would
-        // never close. Instead, `end` waits for the outstanding replies and then closes the socket. If they do not
-        // arrive, ioredis destroys the socket after its `disconnectTimeout`, which causes a reset.
+        // `socket.end()` normally starts a TCP shutdown through `_final`. During a shutdown, libuv refuses to reset the
+        // socket, so a socket whose server does not answer would never close.
+        //
+        // We therefore replace `_final` with a function that waits for the outstanding replies and then closes the
+        // socket. If the replies never come, ioredis destroys the socket after its `disconnectTimeout`, which sends a
+        // reset.
         const closeOnceAnswered = (): void => {
             if (client.commandQueue.length === 0) destroy();
             else socket.once('data', closeOnceAnswered);
@@ -46,7 +50,8 @@ export function resetAbandonedSockets(client: NodeClient, onUnavailable: () => v
 
 function reset(socket: Socket): Socket {
     if (!(socket instanceof TLSSocket)) return socket.resetAndDestroy();
-    // `resetAndDestroy` throws on a TLS socket, and the TCP connection below it exists only as a handle.
+    // `resetAndDestroy` throws on a TLS socket. Instead, replace `close` with `reset` on the native handle of the
+    // underlying TCP connection. `destroy` closes that handle, and so sends the reset.
     const tcp = tcpHandleOf(socket);
     if (tcp !== undefined) tcp.close = tcp.reset;
     return socket.destroy();
