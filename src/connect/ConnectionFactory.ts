@@ -39,10 +39,13 @@ const CLIENT_SECTIONS = ['credential', 'credentials', 'sentinel_credential', 'se
 export class ConnectionFactory {
     readonly #client: IoredisClient | undefined;
     /**
-     * The deployments to which this lock component has connected before. For such a deployment, the configured topology
-     * is known to be right, so a redirection is taken for a failover and not for a configuration error.
+     * The topology and address of each Redis deployment to which this lock component has connected successfully.
      *
-     * The set outlives `close`, because a lock that is released after `close` opens a new connection.
+     * The set helps to interpret a MOVED reply while connecting. On the first connection, MOVED is reported as a wrong
+     * `options.topology`. If the same configuration has worked before, we assume that a failover is in progress, and
+     * keep trying to connect.
+     *
+     * `close` does not clear the set, because releasing a lock after `close` opens a new connection.
      */
     #openedDeployments = new Set<string>();
     #config = new ConfigParams();
@@ -129,8 +132,8 @@ export class ConnectionFactory {
         if (ignored[0] !== undefined) {
             throw badOption(ignored[0], 'cannot be combined with an ioredis client, which has its own settings.');
         }
-        // The lock must use the client's prefix. Otherwise it would lock other Redis keys than the locks that the
-        // application takes directly through that client, and the two would not exclude each other.
+        // Suppose that the client has the `keyPrefix` "app:", and other code locks "job" directly through that client.
+        // That code locks the Redis key "app:job". Our lock must use the same prefix, or both could hold "job" at once.
         const clientPrefix = keyPrefixOf(original);
         if (hasUnpairedSurrogate(clientPrefix))
             throw badOption('keyPrefix', `of the ioredis client ${UNPAIRED_SURROGATE}`);

@@ -26,9 +26,11 @@ interface WaitQueue {
     inFlight: Promise<unknown>;
     next: Promise<Acknowledgement | undefined> | undefined;
     /**
-     * How many replicas the last WAIT required. After a failover, that can be fewer than `options.replicas` (see
-     * {@link requiredReplicas}), so `INFO stats` is read before each WAIT. Once the number reaches `options.replicas`,
-     * it cannot fall again on the same socket, and `INFO stats` is no longer read.
+     * How many replicas the last WAIT on this socket asked for. Undefined until a WAIT has been answered.
+     *
+     * After a failover, the number can be lower than `options.replicas`, and it rises as replicas connect. So it is
+     * recomputed from `INFO stats` before each WAIT, until it reaches `options.replicas`. It cannot fall again on the
+     * same socket.
      */
     required: number | undefined;
 }
@@ -86,8 +88,9 @@ export class ReplicaAcknowledger {
     }
 
     /**
-     * Checks that the primary still serves the key. During a slot migration, ioredis silently redirects a request to
-     * the importing node, so a WAIT on the old primary would not cover the write.
+     * Checks that a Cluster primary still serves the key. During a slot migration, ioredis may have silently redirected
+     * our write to another node, and a WAIT on the old primary would not cover that write. The check sends EXISTS
+     * directly to the old primary, which answers with a MOVED or ASK error if the key has left.
      */
     async #stillOwns(primary: Primary, key: string): Promise<boolean> {
         if (this.#settings.topology !== 'cluster') return true;
@@ -95,7 +98,11 @@ export class ReplicaAcknowledger {
         return status === 'fulfilled';
     }
 
-    /** Resolves to undefined if the socket has been replaced, which leaves the outcome unknown. */
+    /**
+     * Waits for the replicas to acknowledge the writes made so far on a socket. Concurrent callers share one WAIT
+     * command. Resolves to undefined if the connection broke meanwhile, because nothing is then known about those
+     * writes.
+     */
     #wait(primary: Primary, socket: object): Promise<Acknowledgement | undefined> {
         const queue = this.#queues.get(socket) ?? {
             inFlight: Promise.resolve(),
@@ -118,8 +125,9 @@ export class ReplicaAcknowledger {
             const { replicas } = this.#settings;
             const required =
                 queue.required === replicas ? replicas : requiredReplicas(await readStats(primary), replicas);
-            // Send WAIT even if no replica is required. A primary that has just been demoted has the same statistics as
-            // a promoted replica, but it rejects WAIT.
+            // Send WAIT even if `required` is 0, to verify that the server is still a primary. In `INFO stats`, a
+            // primary that has just been demoted looks like a newly promoted one. The demoted server rejects WAIT, so
+            // its write is not mistaken for a safe one.
             const received = Number(await primary.call('wait', required, this.#waitTimeout()));
             if (required < replicas && queue.required === undefined) this.#onFewerReplicas(primary.address, required);
             queue.required = required;

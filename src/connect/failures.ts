@@ -29,17 +29,20 @@ export type ConnectionPhase = 'opening' | 'reopening' | 'open';
 /** The cause that is reported when a connection ends without an error. */
 export const UNEXPLAINED_CLOSE = 'the connection was closed';
 
-/** The patterns that remove names from a message, each with its replacement. They are applied in this order. */
+/**
+ * Replacements that remove user names, keys, hosts and other names from an error message before it is classified.
+ * Otherwise a host called `certificates`, for example, would look like a TLS failure. They are applied in this order.
+ */
 const NAMES: readonly (readonly [pattern: RegExp, replacement: string])[] = [
-    // The keys and other arguments of a command that the server does not know.
+    // Removes the keys and other arguments that Redis echoes in an "unknown command" reply.
     [/,? with args beginning with.*/s, ''],
-    // The user whom an ACL has denied something. The name of a user can contain anything but a space.
+    // Removes the user name from an ACL error such as "User alice has no permissions". The name contains no space.
     [/\b(User|NOPERM) [^ ]+ has no /, '$1 has no '],
     // A key, a channel or a file in quotes. The name can itself contain quotes, so the match extends to the last quote.
     [/(?<!unknown command)[ =](['"`]).*\1(?!\w)/s, ''],
-    // The host or the socket path in an error of Node.js. The address 255.255.255.255 is kept, because HINTS must
-    // recognize it. This library uses it as a placeholder for a Cluster node whose address is unknown (UNKNOWN_NODE in
-    // createDriver.ts).
+    // Removes the host or socket path from a Node.js error such as "connect ECONNREFUSED 10.0.0.1:6379". The address
+    // 255.255.255.255 stays, because it is our placeholder for a Cluster node with an unknown address, and a pattern in
+    // HINTS looks for it.
     [/\b((?:connect|getaddrinfo|query[A-Z]\w*) E[A-Z_]+) (?!255\.255\.255\.255:\d).*/s, '$1'],
     // The host that a certificate does not cover, and the list of hosts that the certificate covers.
     [/(certificate's altnames): .*/s, '$1'],
@@ -47,7 +50,10 @@ const NAMES: readonly (readonly [pattern: RegExp, replacement: string])[] = [
     [/\b((?:MOVED|ASK) \d+) .*/s, '$1'],
 ];
 
-/** The messages with which ioredis rejects pending commands. The cause is reported separately, in an event. */
+/**
+ * Matches the generic errors with which ioredis rejects pending commands when it has no connection. They do not say why
+ * the connection is gone. ioredis reports that separately, in an error event.
+ */
 const CONNECTION_CLOSED =
     /^(Connection is closed|Reached the max retries|None of startup nodes|Cluster is|Command aborted)/;
 
@@ -59,8 +65,10 @@ const BACKEND_LOST =
     /^ERR (Connection (refused|reset|timed out)|Broken pipe)|upstream (failure|host)|^ERR handle (request|response)/;
 
 /**
- * Replies of a server that is temporarily out of service, or that a failover has demoted before or during a WAIT.
- * Redis 6 prefixes errors that occur inside a script.
+ * Matches the error replies that mean a temporary outage, such as a server that is still loading its data. UNBLOCKED
+ * and "WAIT cannot be used with" are the replies to WAIT from a primary that a failover has demoted.
+ *
+ * READONLY may appear anywhere in the message, because Redis 6 puts its own text before an error from inside a script.
  */
 const UNAVAILABLE =
     /^(LOADING|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|BUSY|NOREPLICAS|UNBLOCKED)|READONLY|WAIT cannot be used with|max number of clients|while the cluster is down/;
@@ -80,7 +88,7 @@ const MISSING_PERMISSION = /NOPERM|ACL failure|can't (run|access|publish)/;
 const SENTINEL_DENIAL = /^no Sentinel .*(NOAUTH|WRONGPASS|NOPERM)/;
 const WRONG_TOPOLOGY = /^(MOVED|CROSSSLOT)|cluster support disabled|unknown command .?(sentinel|cluster)/i;
 const BAD_DATABASE = /DB index|SELECT is not allowed/;
-/** A script has called a command that the server has disabled, in scripts or altogether. The reply omits its name. */
+/** Matches the reply to a script that has called a disabled command. The reply does not say which command it was. */
 const FORBIDDEN_IN_SCRIPT = /not allowed (from|in) (lua )?script|unknown (\w+ )?command called from/i;
 /** Alibaba Cloud inspects the text of a script, and rejects scripts that keep a key in a variable. */
 const LITERAL_KEYS_DEMANDED = /bad lua script for redis cluster/;
@@ -154,7 +162,9 @@ export function isConnectionClosed(error: unknown): boolean {
     return CONNECTION_CLOSED.test(wordingOf(error).replace(REDIRECTION_LIMIT, ''));
 }
 
-/** Tests whether a classified error says no more than that the socket broke. */
+/**
+ * Tests whether an error from {@link classifyFailure} says only that the connection was closed or reset, and not why.
+ */
 export function isUnexplainedDisconnect(error: Error): boolean {
     const wording = wordingOf(error);
     return wording.includes(UNEXPLAINED_CLOSE) || /ECONNRESET|EPIPE/.test(wording);
@@ -191,8 +201,9 @@ export function isReplyError(error: unknown): boolean {
 /** Converts an error of ioredis into a lock error that names the address, the cause and a remedy. */
 export function classifyFailure(error: unknown, address: string, phase: ConnectionPhase): LockError {
     const wording = describe(wordingOf(error));
-    // If credentials or certificates fail on an open connection, they worked before and are probably being rotated. The
-    // failure counts as an outage, because each connection attempt reads them again.
+    // On a connection that has already opened, the password and the certificates have worked before. If they fail now,
+    // they are probably being rotated. Treat that as a temporary outage: each reconnect reads them again, and so picks
+    // up the new ones.
     const isRotation = phase === 'open' && (BAD_CREDENTIALS.test(wording) || BAD_CERTIFICATE.test(wording));
     // If we have connected before, the configured topology is right. A redirection is then temporary, and ends with the
     // failover or the migration that causes it.
@@ -207,7 +218,8 @@ export function classifyFailure(error: unknown, address: string, phase: Connecti
     if (phase !== 'open' && POSSIBLE_TLS_MISMATCH.test(wording)) hint ??= TLS_HINT;
     // Hosted services word their restrictions in many ways, so an unknown refusal gets the general hint.
     if (phase === 'opening' && isRefusal && isTransient) hint ??= REQUIREMENTS_HINT;
-    // The client's own connect timeout also covers a TLS handshake that is never answered.
+    // ETIMEDOUT can also mean that we started a TLS handshake with a server that does not speak TLS and never answered.
+    // So add the TLS hint.
     if (phase !== 'open' && wording.includes('ETIMEDOUT')) hint = `${hint}, and ${TLS_HINT}`;
 
     const reason = describe(messageOf(error));
@@ -225,7 +237,8 @@ function describe(message: string): string {
         message
             // An "unknown command" reply echoes the arguments, which for AUTH include the password.
             .replace(/,? with args beginning with.*/s, '')
-            // The server rejected the connection before the first request.
+            // If the server sends an error before our first request, ioredis wraps it in a "Command queue state error".
+            // Keep only the server's text.
             .replace(/^Command queue state error.*Last error: /s, '')
             .replace(/ script: [0-9a-f]{40}, on @user_script.*/s, '')
             .replace(/^All sentinels are unreachable[^.]*\.( Last error)?/, 'no Sentinel reported a primary')
@@ -234,7 +247,10 @@ function describe(message: string): string {
     );
 }
 
-/** Returns what an error of ioredis or a classified error says, without any user, key, channel, host or path. */
+/**
+ * Returns the message of an error with all users, keys, channels, hosts and paths removed, so that such a name cannot
+ * match one of our patterns by accident. It accepts both ioredis errors and our own lock errors.
+ */
 function wordingOf(error: unknown): string {
     return causesOf(error).map(withoutNames).join(', ');
 }
@@ -247,7 +263,7 @@ function messageOf(error: unknown): string {
     return causesOf(error).join(', ');
 }
 
-/** Returns the message of an error, or one message for each of its parts. */
+/** Returns the message of an error as a list. An AggregateError yields the message of each error that it contains. */
 function causesOf(error: unknown): string[] {
     if (isLockError(error)) {
         return [reasonOf(error).replace(`Redis at ${error.details?.getAsNullableString('address')} `, '')];

@@ -13,13 +13,16 @@ const MAX_RESENDS_AFTER_DISCONNECT = 3;
  */
 const MAX_CONCURRENT_UPLOADS = 8;
 
-/** Describes one attempt to send a script, including what remains from the earlier attempts of the same call. */
+/** The state of a call that runs a script: how to send the next attempt, and what happened to the earlier ones. */
 export interface Attempt {
     /** Whether to send the text of the script instead of its hash. */
     readonly mustUpload: boolean;
     /** How many more times the call may be resent after a broken connection. */
     readonly resendsLeft: number;
-    /** The error to report if the call runs out of time. Undefined if nothing but a script cache miss has occurred. */
+    /**
+     * The error that caused the latest resend, to be reported if the call runs out of time. A NOSCRIPT reply is not
+     * recorded here. Undefined on the first attempt.
+     */
     readonly failure: unknown;
 }
 
@@ -27,7 +30,10 @@ export interface Attempt {
 export interface Circumstances {
     /** False while the connection is opening, because `open` does its own retrying. Also false after `close`. */
     readonly isOpen: boolean;
-    /** How many uploads have started on this connection since just before the attempt was sent. */
+    /**
+     * How many times any call on this connection has sent a script's full text (EVAL) since the failed attempt began.
+     * The count includes the attempt itself.
+     */
     readonly uploadsSinceSent: number;
 }
 
@@ -37,14 +43,14 @@ export type ResendDecision =
     /** The call makes another attempt, if it has time left. */
     | { readonly action: 'resend-now' | 'resend-after-pause'; readonly attempt: Attempt };
 
-/** The first attempt of a call that may be resent after a broken connection, even if its script has already run. */
+/** The initial state of a call that is safe to resend after a broken connection, even if its script has already run. */
 export const FIRST_ATTEMPT: Attempt = {
     mustUpload: false,
     resendsLeft: MAX_RESENDS_AFTER_DISCONNECT,
     failure: undefined,
 };
 
-/** The first attempt of a call that fails when its connection breaks. */
+/** The initial state of a call that must not be resent after a broken connection. */
 export const FIRST_ATTEMPT_ON_ONE_CONNECTION: Attempt = { ...FIRST_ATTEMPT, resendsLeft: 0 };
 
 /** Returns what a call does after `attempt` has failed with `error`, an error of ioredis. */
