@@ -12,7 +12,10 @@ import { monotonicNow, sleep, yieldToEventLoop } from '../../util/time';
  * synchronized, they have almost always passed the token by the time of the release, and there is no delay.
  */
 export class FencingBarrier {
-    /** The earliest time at which each lock may be released, on the monotonic clock. Roughly in ascending order. */
+    /**
+     * The earliest time at which each lock may be released, on the monotonic clock. Entries are added roughly in the
+     * order of these times, so the entries that can be discarded are found at the start of the map.
+     */
     readonly #releaseTimes = new Map<string, number>();
     #waitingReleases = 0;
 
