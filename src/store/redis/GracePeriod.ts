@@ -4,15 +4,16 @@ import { monotonicNow } from '../../util/time';
 import type { StorePolicy } from './StorePolicy';
 
 /**
- * The hold-off is how long a restarted server must have been up before this client takes a lock from it, if
- * `options.grace_period` is not set. That is long enough for auto-renewing holders to reconnect after the restart and
- * learn that their locks are gone.
+ * If `options.grace_period` is not set, this client takes no lock from a restarted server until the server has been up
+ * for this long. The restart may have erased locks that are still in use. The pause gives auto-renewing holders time to
+ * reconnect and learn that their locks are gone.
  */
 const RESTART_HOLD_OFF_MS = 2000;
 
 /**
- * For how long after a reconnect the client asks the server to check its uptime. After that time, the hold-off must be
- * over. The extra second is needed because Redis reports its uptime in whole seconds.
+ * For this long after a reconnect, the client asks the server to check its uptime before it grants a lock. Later checks
+ * are unnecessary, because the server has then been up for longer than `RESTART_HOLD_OFF_MS`. The extra second is
+ * needed because Redis reports its uptime in whole seconds.
  */
 const HOLD_OFF_WINDOW_MS = RESTART_HOLD_OFF_MS + 1000;
 
@@ -56,13 +57,20 @@ export class GracePeriod {
         this.#holdOffUntil = monotonicNow() + HOLD_OFF_WINDOW_MS;
     }
 
-    /** The arguments for a script that grants a lock now. */
+    /**
+     * Returns the script arguments that say how long the server must have been up before it may grant a lock. The
+     * result is empty if the uptime needs no check.
+     */
     grantArguments(): GraceArguments {
         if (this.#settings.grace_period > 0) return [this.#settings.grace_period];
         return this.mayHaveRestarted ? [RESTART_HOLD_OFF_MS, 'best-effort'] : [];
     }
 
-    /** The arguments for a renewal or release, which let holders reclaim their locks during the grace period. */
+    /**
+     * Returns the arguments that tell the RENEW and RELEASE scripts how long the grace period after a restart is.
+     * During that period, RENEW recreates a lock that the restart has erased. RELEASE passes the lock to no waiter,
+     * because another holder may still be about to recreate its lock.
+     */
     reclaimArguments(): GraceArguments {
         const { grace_period } = this.#settings;
         return grace_period > 0 && this.#policy.allowsReclaim ? [grace_period] : [];

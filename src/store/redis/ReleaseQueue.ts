@@ -24,8 +24,11 @@ export interface PendingRequest {
     /** The sequence number that the next release will get. Releases with a lower number began before this request. */
     readonly sequence: number;
     /**
-     * The releases of this key that were undelivered when the request began, up to `RETRY_BATCH_SIZE`. They are
-     * recorded at that moment, because a retry can deliver one of them before the reply to this request is read.
+     * The releases of this key that were undelivered when the request began, up to `RETRY_BATCH_SIZE`. Redis may refuse
+     * the request because one of these releases has not arrived yet.
+     *
+     * The list is made when the request begins. By the time that the refusal is read, a retry may have delivered the
+     * release and removed it from the queue.
      */
     readonly earlierReleases: readonly PendingRelease[];
     /**
@@ -35,8 +38,8 @@ export interface PendingRequest {
     status: 'unsettled' | 'answered' | 'failed';
     node: ListNode<PendingRequest> | undefined;
     /**
-     * Callbacks to run when this request ends. A release that may have overtaken this request adds a callback here, so
-     * that the release is sent again afterwards.
+     * Callbacks to run when this request ends. If the holder's release is answered before this request is, the request
+     * may still create the lock again. The release then adds a callback here, in order to be sent once more.
      */
     onEnd: (() => void)[] | undefined;
 }
@@ -92,8 +95,9 @@ export class ReleaseQueue {
 
     /**
      * @param send makes one attempt, and resolves to a truthy reply if the holder held the lock
-     * @param mayHaveRunSince whether the server may have run any request that began after the given monotonic time. It
-     *   need not consider unsettled requests, which the queue tracks itself.
+     * @param mayHaveRunSince takes a time on the monotonic clock. It returns false only if the server has certainly run
+     *   none of the requests that began since then. It may ignore requests that are still in progress, because the
+     *   queue tracks those itself.
      */
     constructor(send: (release: Release) => Promise<unknown>, mayHaveRunSince: (time: number) => boolean) {
         this.#send = send;
@@ -145,17 +149,22 @@ export class ReleaseQueue {
     }
 
     /**
-     * Whether a request may have been refused only because it has overtaken a release.
+     * Whether a request may have reached Redis before an earlier release of the same key did. Redis may then have
+     * refused the request because of a lock that this client has already released.
      *
-     * @param blocker the holder that the refusal names, if any
+     * @param blocker the holder that has the lock according to Redis, or undefined if the reply names no holder
      */
     mayHaveOvertaken({ earlierReleases }: PendingRequest, blocker: string | undefined): boolean {
-        // If the list has reached its limit, it may be incomplete, and the blocker's release may be missing from it.
+        // `earlierReleases` is cut off at `RETRY_BATCH_SIZE` entries. If it is that long, the release of `blocker` may
+        // be among those that were cut off, so the answer is yes.
         if (blocker === undefined || earlierReleases.length === RETRY_BATCH_SIZE) return earlierReleases.length > 0;
         return earlierReleases.some(({ release }) => release.holderId === blocker);
     }
 
-    /** Delivers the releases that a request may have overtaken, without waiting for their retry. Rejects if one fails. */
+    /**
+     * Delivers the releases of the request's key that began before the request and are still undelivered. They are sent
+     * now, instead of at their next retry. Rejects if one of them fails.
+     */
     async deliverBefore({ key, sequence }: PendingRequest): Promise<void> {
         for (let batch; (batch = this.#releasesBefore(key, sequence)).length > 0;) {
             await Promise.all(batch.map((pending) => (pending.sending ??= this.#attempt(pending))));
@@ -211,12 +220,13 @@ export class ReleaseQueue {
             else this.#finish(pending);
             throw error;
         }
-        // An earlier request of this holder that has not been answered may run after the release, and create the lock
-        // again. In that case, the release is sent again.
+        // Suppose that this holder sent an acquire request before the release, and has received no reply to it. Redis
+        // may run that request after the release, and so create the lock again. The release is therefore sent once more
+        // when all such requests have ended.
         //
-        // This check must run in the same tick as the reply to the release. Otherwise a request that ran after the
-        // release could be answered in the meantime, and the check would miss it. The check may also catch a request
-        // whose reply has only just arrived, which merely causes one unnecessary release.
+        // Do not put an `await` between the release's reply and this check. A request that ran after the release could
+        // be answered during the `await`, and the check would miss it. The opposite mistake is harmless: if the check
+        // catches a request that ran before the release, one unnecessary release is sent.
         const overtaken = earlierRequests.filter(({ status }) => status !== 'answered');
         if (overtaken.length > 0) {
             const ends = overtaken
@@ -225,9 +235,8 @@ export class ReleaseQueue {
             pending.sending = Promise.all(ends).then(() => this.#attempt(pending));
             pending.sending.catch(() => undefined);
         } else {
-            // Remember the release, in case a failover loses it. If this release was itself a repetition after an
-            // outage, remember it again only if it found the lock. Otherwise it removed no lock, so a failover has
-            // nothing to lose.
+            // Remember the release, so that it can be repeated if a failover loses it. The exception is a repeated
+            // release that found no lock. It has deleted no lock, so a further failover has nothing to undo.
             if (wasHeld || !this.#repeating.has(release)) {
                 this.#recent[this.#deliveredCount++ % RECENT_RELEASE_COUNT] = { release, deliveredAt: monotonicNow() };
             }
@@ -262,7 +271,10 @@ export class ReleaseQueue {
         return !this.#isAbandoned(pending.release) && this.#mayHaveEffect(pending);
     }
 
-    /** The first batch of the undelivered releases of a key that began before a sequence number. */
+    /**
+     * Returns the undelivered releases of a key whose sequence number is lower than `sequence`. Returns at most
+     * `RETRY_BATCH_SIZE` of them.
+     */
     #releasesBefore(key: string, sequence: number): PendingRelease[] {
         return this.#releases
             .listFor(key)

@@ -30,7 +30,11 @@ export function hasHashTag(key: string): boolean {
     return key.includes('{') && HASH_TAG.test(key);
 }
 
-/** Whether the key has braces that form no hash tag, so that no auxiliary key can share its hash slot. */
+/**
+ * Whether the key has braces that form no hash tag, as in `a}b`. A lock's other keys normally get its hash slot by
+ * containing the whole lock key as their hash tag. That fails for such a key, because its own braces would change the
+ * tag.
+ */
 export function hasStrayBraces(lockKey: string): boolean {
     return /[{}]/.test(lockKey) && !hasHashTag(lockKey);
 }

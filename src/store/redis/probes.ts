@@ -12,7 +12,7 @@ import { RELEASE, TRANSFER } from './scripts';
  * rejects one of them.
  */
 const PROBE_KEYS = ['redis-lock:{wu}', 'redis-lock:{ru}'] as const;
-/** The start of the keys with which the other primaries of a Cluster are probed. */
+/** If the first probe of a Cluster is slow or finds its node down, each primary gets a probe key with this start. */
 const PROBE_STEM = 'redis-lock';
 const PROBE_HOLDER = 'redis-lock-probe';
 
@@ -64,7 +64,8 @@ async function probeWait(connection: RedisConnection, settings: Settings, isLast
     try {
         await callAnyPrimary(connection, 'wait', 0, 1);
     } catch (error) {
-        // If the scripts fail too, the server has an outage, and their error is thrown.
+        // WAIT may have failed because the server is down. In that case `probeScripts` fails too, and throws the error
+        // of the outage.
         await probeScripts(connection, settings);
         if (!isLastAttempt) return probeWait(connection, settings, true);
         const isRejection = isLockError(error, 'SERVER_REFUSED') || isUnexplainedDisconnect(error as Error);
@@ -73,11 +74,11 @@ async function probeWait(connection: RedisConnection, settings: Settings, isLast
 }
 
 /**
- * Checks that the server allows INFO, from which the grace period reads the uptime.
+ * Checks that the server allows INFO, which `options.grace_period` needs in order to read the server's uptime.
  *
- * The grace period calls INFO inside a script. A proxy may allow that but reject INFO as a plain command, so this probe
- * runs a script too. The script needs a key. Only if an ACL forbids that key does the probe send the plain command
- * instead.
+ * The lock calls INFO from inside its Lua scripts. A proxy may allow that, and still reject INFO as a plain command. So
+ * the probe runs a script too: a TRANSFER of a lock that nobody holds, which calls INFO and changes nothing. If an ACL
+ * forbids the key of that lock, the probe falls back to the plain command.
  */
 function probeUptime(connection: RedisConnection, settings: Settings): Promise<void> {
     return probeAnyPrimary(connection, settings, async (key) => {
