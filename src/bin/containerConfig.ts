@@ -10,7 +10,10 @@ const MEMORY_CREDENTIAL_STORE = new Descriptor('*', 'credential-store', 'memory'
 export interface ContainerConfig {
     /** The parameters of the Redis lock component. */
     readonly config: ConfigParams;
-    /** The in-memory discovery services and credential stores. Other kinds need code that only the service has. */
+    /**
+     * The in-memory discovery services and credential stores that the file declares. Any other kind is left out,
+     * because its implementation is part of the application and is not available to the command line.
+     */
     readonly references: References;
     /** The lock's `discovery_key` and `store_key` parameters that these references cannot resolve. */
     readonly unresolved: readonly string[];

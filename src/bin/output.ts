@@ -74,8 +74,8 @@ function longest(texts: readonly string[]): number {
 }
 
 /**
- * Escapes control characters, which a terminal would obey. Keys and trace ids are untrusted, and may contain them. The
- * escapes are also valid in JSON.
+ * Replaces control characters with `\uXXXX` escapes. Keys and trace ids are untrusted, and a control character in one
+ * of them could manipulate the terminal. JSON has the same escape syntax, so JSON output stays valid.
  */
 function escapeControls(text: string): string {
     return text.replace(/\p{Cc}/gu, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`);

@@ -84,7 +84,8 @@ export class ProcessTree {
      */
     async terminate(timeLeft: () => number): Promise<void> {
         const killAt = performance.now() + KILL_TIMEOUT_MS;
-        // Send SIGKILL two intervals before the time runs out: one until the next poll, and one for the signal to work.
+        // Send SIGKILL at the latest when two poll intervals are left. The loop below may notice that up to one
+        // interval late, which leaves the other interval for the processes to die.
         const mustKill = (): boolean => performance.now() >= killAt || timeLeft() <= 2 * POLL_INTERVAL_MS;
         this.signal('SIGTERM');
         // A stopped process handles SIGTERM only once it continues.
@@ -109,7 +110,9 @@ export class ProcessTree {
         for (const { pid, group, session, startTime } of members) {
             this.#startTimes.set(pid, startTime);
             for (const other of candidates) {
-                // Our own group and session also contain the caller's processes, such as the rest of a pipeline.
+                // A process that shares a group or session with a member is a member too. The group and session of
+                // `redis-lock` itself do not count, because they also contain unrelated processes, such as the other
+                // commands of a shell pipeline.
                 const sharesGroup = other.group === group && group !== self?.group;
                 const sharesSession = other.session === session && session !== self?.session;
                 if (other.parent === pid || sharesGroup || sharesSession) members.add(other);
@@ -121,8 +124,9 @@ export class ProcessTree {
     /** Whether a process can be recognized as a member by itself, without a link to another living member. */
     #isKnownMember({ pid, parent, group, session, startTime }: ProcessInfo): boolean {
         if (this.#startTimes.get(pid) === startTime || session === this.#pid) return true;
-        // On a terminal, the command shares our process group. If we lead that group, an orphan in it is assumed to
-        // come from the command.
+        // On a terminal, the command runs in the process group of `redis-lock`. Suppose that `redis-lock` leads that
+        // group, and a process in the group has a parent outside its session. That process has lost its original parent
+        // and been adopted, for example by init. It is assumed to be a descendant of the command.
         if (!this.#isDetached && group === process.pid && readProcess(parent)?.session !== session) return true;
         return readProcFile(pid, 'environ')?.includes(this.#envMarker) ?? false;
     }

@@ -71,7 +71,8 @@ async function deleteForeignLock(store: LockStore, key: string): Promise<number>
     }
     const values = holderIds.filter((id) => parseHolderId(id) === undefined);
     const releases = await Promise.all(values.map((value) => store.release(forcedRelease(key, value))));
-    // A release deletes the key only if its value is unchanged. The store truncates long values, so those never match.
+    // A release deletes the key only if the key still has the value that `inspect` returned. `inspect` truncates a long
+    // value, so a key with a long value is never deleted.
     if (!releases.includes(true)) {
         return fail(`Key "${key}" was not deleted: its value has changed, or is too large to be a lock.`);
     }

@@ -14,7 +14,10 @@ const SUBSCRIPTION_POLL_INTERVAL_MS = 10;
 
 export interface Observations {
     readonly settings: Settings;
-    /** One for each Redlock node, otherwise one. Each unreachable primary of a Cluster adds a failed one. */
+    /**
+     * The result of each connection attempt. Redlock has one entry for each node, and any other topology has a single
+     * entry. A Cluster gets an additional `failed` entry for each primary that is unreachable.
+     */
     readonly connections: readonly ConnectionObservation[];
     /** Every primary behind the connections that could be opened. */
     readonly primaries: readonly PrimaryObservation[];
@@ -83,7 +86,8 @@ async function exerciseLock(
     await lock.tryAcquire(null, key);
     await lease.renew();
     await lease.release();
-    // The server read its clock between `sentAt` and `receivedAt`. Only a time outside that range shows a skew.
+    // If the clocks agree, `serverTime` lies between `sentAt` and `receivedAt`, and the skew is 0. Otherwise the skew
+    // is the distance from `serverTime` to the nearer of those two times.
     const serverTime = Math.round(lease.fencingToken / 1000);
     return serverTime - Math.min(Math.max(serverTime, sentAt), receivedAt);
 }
@@ -111,7 +115,10 @@ async function observeConnection(
     }
 }
 
-/** A single attempt can fail on a healthy deployment, so this waits for the outcome of the retries. */
+/**
+ * Waits until the subscription works or has failed repeatedly, but at most for `command_timeout`. A single failed
+ * attempt to subscribe proves nothing, because that also happens on a healthy deployment.
+ */
 async function awaitSubscription(connection: RedisConnection, { command_timeout }: Settings): Promise<void> {
     const deadline = monotonicNow() + command_timeout;
     while (!connection.isSubscribed && !connection.hasSubscriptionFailed && monotonicNow() < deadline) {
@@ -121,8 +128,11 @@ async function awaitSubscription(connection: RedisConnection, { command_timeout 
 
 async function observePrimary(primary: Primary, { isCluster }: RedisConnection): Promise<PrimaryObservation> {
     const reply = await primary.call('info').catch((error: unknown) => {
-        // A Cluster opens although one of its primaries is down. In another topology, the server has just answered, so
-        // a closed connection is how a proxy denies INFO.
+        // A Cluster connection opens even if one primary is down. So in a Cluster, a connection failure means that this
+        // primary is unreachable, and must be reported.
+        //
+        // Any other failure is taken to mean that INFO is denied. Outside a Cluster, that includes a connection
+        // failure: the server has just answered, and some proxies deny a command by closing the connection.
         if (isCluster && isLockError(error, 'CONNECTION_FAILED')) throw error;
         return '';
     });
