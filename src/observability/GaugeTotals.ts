@@ -18,7 +18,8 @@ export class GaugeTotals {
     totalOf(name: GaugeName): number {
         const shares = [...(this.#shares.get(name)?.values() ?? [])];
         if (name === 'lease.oldest_age') return Math.max(0, ...shares.map(({ value }) => value));
-        // Count distinct keys, because several candidates for the same key need only one leader.
+        // This gauge counts the keys that should have a leader. If two clients are candidates for the same key, that
+        // key must count once, so the clients' values cannot simply be added up.
         if (name === 'election.active') return new Set(shares.flatMap(({ keys }) => keys)).size;
         return shares.reduce((sum, { value }) => sum + value, 0);
     }

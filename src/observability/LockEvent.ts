@@ -124,7 +124,10 @@ export interface GaugeEvent {
     readonly value: number;
     /** Identifies the lock client, for a listener that several clients share. */
     readonly client: symbol;
-    /** For `election.active`: the first key of each election that it counts. */
+    /**
+     * Present only for the gauge `election.active`: the keys of the elections that `value` counts. An election for
+     * several keys is represented by its first key.
+     */
     readonly keys?: readonly string[];
 }
 

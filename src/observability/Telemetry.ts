@@ -22,7 +22,8 @@ import { outsideCallerContext } from '../util/asyncContext';
 import { monotonicNow, startTimer } from '../util/time';
 
 /**
- * How often `lease.oldest_age` is published while it grows. The toolkit's counters cannot ask for the current value.
+ * How often the gauge `lease.oldest_age` is updated while locks are being renewed. The age grows all the time, and the
+ * toolkit's counters only store the values that they are sent. So a timer sends the current age.
  */
 const AGE_INTERVAL_MS = 1000;
 
@@ -93,7 +94,10 @@ export class Telemetry {
     #listeners: readonly LockListener[] = [];
     #areMetricsInitialized = false;
     readonly #gauges = new Map<GaugeName, number>();
-    /** The first key of each election that should have a leader. */
+    /**
+     * The elections that the gauge `election.active` counts, each with the key that it competes for. An election for
+     * several keys is represented by its first key.
+     */
     readonly #electionKeys = new Map<object, string>();
     /** The locks that are being renewed automatically, and whose age counts towards `lease.oldest_age`. */
     readonly #renewedHolds = new Set<Measurement>();
@@ -189,7 +193,10 @@ export class Telemetry {
         this.#setGauge(name, (this.#gauges.get(name) ?? 0) + delta);
     }
 
-    /** Publishes every counter and gauge, so that alerts on their rate also see the first event. */
+    /**
+     * Publishes an increment of 0 for every counter, and the current value of every gauge. Otherwise a counter would
+     * first appear with the value 1, and an alert on its increase would miss that first event.
+     */
     initializeMetrics(): void {
         this.#areMetricsInitialized = true;
         if (this.#listeners.length === 0) return;
@@ -263,8 +270,9 @@ export class Telemetry {
     }
 
     /**
-     * A release does not stop this timer, because restarting it for every short hold would cost more than letting it
-     * fire.
+     * Starts the timer that updates the gauge `lease.oldest_age`, unless that timer is already running. The timer is
+     * not cancelled when the last lock is released. With many short locks, one needless update is cheaper than starting
+     * and cancelling a timer for each lock.
      */
     #scheduleAgeUpdate(): void {
         if (this.#isAgeUpdateScheduled) return;
@@ -301,9 +309,11 @@ export class Telemetry {
     // The connection
 
     /**
-     * Publishes whether the client is connected, now and at each start or end of an outage.
+     * Sets the gauges `client.connected` and `client.disconnected`. The session is remembered, so that the gauges can
+     * be updated whenever an outage starts or ends.
      *
-     * @param session the client's latest session, even if it has failed to open. Undefined once the client is closed.
+     * @param session the connection state of the client's latest `open`, even if that `open` has failed. Pass undefined
+     *   once the client is closed, which sets both gauges to 0.
      */
     observeConnection(session: { readonly isConnected: boolean } | undefined): void {
         this.#session = session;

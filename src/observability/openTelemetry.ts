@@ -20,7 +20,10 @@ const SCOPE = 'pip-services4-redis-lock-node';
 /** The histogram buckets, in seconds. The SDK's default buckets are meant for milliseconds. */
 const BUCKETS_S = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300];
 
-/** The attributes that the listener sets itself. Prometheus turns dots into underscores, so both spellings collide. */
+/**
+ * Matches the attributes that the listener sets itself, which the application must not overwrite. It also matches
+ * `error_type` for `error.type`, and so on, because Prometheus turns both spellings into the same label.
+ */
 const OWN_ATTRIBUTE = /^(redis_lock[._](keys|outcome)|error[._]type)$/;
 
 const OPTION_NAMES = ['tracerProvider', 'meterProvider', 'attributes'];
@@ -50,7 +53,10 @@ interface Instruments {
     readonly histograms: Partial<Record<LockOperation['name'], Histogram>>;
 }
 
-/** All lock clients of a process report to the same series. */
+/**
+ * All lock clients of a process report to the same time series. They therefore share one set of instruments for each
+ * meter provider, so that one client's gauges do not overwrite another's.
+ */
 const instrumentsByProvider = new WeakMap<MeterProvider, Instruments>();
 
 /**
