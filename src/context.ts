@@ -9,7 +9,8 @@ import { badArgument, formatValue } from './errors';
  *
  * - It supplies the trace id for logs and errors.
  * - It identifies the caller to `releaseLock`.
- * - If it is a lease, a call for the keys of that lease re-enters the lock instead of waiting for it.
+ * - It allows nested locking. The `Lease` that you get by acquiring a lock is itself a context. If you pass that lease
+ *   and ask for its keys again, the call re-enters the lock instead of waiting for it.
  */
 export type LockContext = IContext | string | null | undefined;
 
@@ -31,8 +32,9 @@ export function validateContext(context: LockContext): void {
 }
 
 /**
- * Returns a hint to append to the error about a later argument. In `withLock('order:42', callback)`, for example, the
- * key is taken for a trace id, and the error is about the callback being an invalid key.
+ * Returns a hint for an error message, in case the caller has forgotten the context argument. For example,
+ * `withLock('order:42', callback)` takes the key for a trace id and the callback for the key. The error "invalid key"
+ * would be puzzling without this hint.
  */
 export function omittedContextHint(context: LockContext): string {
     return typeof context === 'string' ? ' The context (or null) is the first argument: was it omitted?' : '';

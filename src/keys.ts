@@ -15,7 +15,7 @@ export const RESERVED_MARKER = '__redis-lock__';
  */
 const MAX_KEY_LENGTH = 65_536;
 
-/** Completes the message about a string for which {@link hasUnpairedSurrogate} is true. */
+/** The error text for a string that contains an unpaired surrogate. It follows the name of the argument. */
 export const UNPAIRED_SURROGATE =
     'must not contain half of a surrogate pair. This can happen when a string is cut inside an emoji.';
 
