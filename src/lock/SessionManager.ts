@@ -21,8 +21,9 @@ const MAX_REMEMBERED_CLIENT_IDS = 10;
  */
 export class SessionManager {
     /**
-     * The name under which a context stores this client's lease. A lease is itself a context, and its `get(contextKey)`
-     * returns the lease. That is how a nested call finds the enclosing lease.
+     * Lets a nested call find the lease that encloses it. The caller passes that lease as the context, and the nested
+     * call reads `context.get(contextKey)`, to which a lease responds with itself. The key is random, so that a client
+     * finds only its own leases.
      */
     readonly contextKey = randomUUID();
     readonly telemetry: Telemetry;
@@ -89,9 +90,12 @@ export class SessionManager {
     }
 
     /**
-     * Returns a function that calls {@link SessionManager.sessionFor} until the next `close`, and throws `CLOSED` from then
-     * on. A call that retries a failed opening needs this, because it belongs to no session that could notify it. The
-     * client may have been closed, configured differently and opened again since the call's last attempt.
+     * Returns a function that supplies the current session, and throws `CLOSED` once `close` has been called. It keeps
+     * throwing even if the client is opened again.
+     *
+     * A call uses this function when it retries after the client has failed to connect. Between two attempts the call
+     * has no session, so `close` cannot cancel it. If the client were closed, reconfigured and reopened in that pause,
+     * the call would otherwise continue under the new configuration.
      */
     sessionsUntilClose(context: LockContext): () => Session {
         const closeCount = this.#closeCount;

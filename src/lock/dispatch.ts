@@ -76,8 +76,9 @@ function obtainLease(
     if (enclosingLock !== undefined) return enclosingLock.reenter(request);
     const session = sessions.sessionFor(request.context);
     if (request.isResumption) return session.withStore((store) => resume(session, store, request));
-    // Only a call with an explicit timeout retries the opening. Any other call fails as soon as the opening does,
-    // so that a wrong address is reported promptly.
+    // The client is still connecting, and may fail to. A call with an explicit timeout then keeps trying to connect
+    // until that timeout. Any other call fails together with the client's attempt, so that a wrong address is reported
+    // promptly.
     if (session.status === 'opening' && request.hasExplicitTimeout) {
         return acquireWhileOpening(sessions.sessionsUntilClose(request.context), request);
     }

@@ -41,7 +41,8 @@ export function readSource(source: unknown, extraArguments: readonly unknown[]):
         throw badArgument('source', 'must be a URI such as redis://host:6379, a configuration, or an ioredis client.');
     }
     if (source instanceof MemoryStore) return { kind: 'store', store: source };
-    // This also matches a client of another Redis library, so that the user is told later that ioredis is required.
+    // `isRedisClient` also accepts a client of another library, such as node-redis. `ConnectionFactory` then rejects
+    // that client with an error that asks for ioredis, which helps more than an error about an invalid configuration.
     if (isRedisClient(source)) return { kind: 'client', client: source as IoredisClient };
     return { kind: 'config', config: toConfigParams(source) };
 }

@@ -42,8 +42,9 @@ function describeWaitAndHolder(contention: Contention): string | undefined {
     let holderText = `${holder.host} (pid ${holder.pid})`;
     if (holder.traceId !== undefined) holderText += `, with trace id ${JSON.stringify(holder.traceId)}`;
     const age = Math.max(0, wallClockNow() - holder.requestedAt);
-    // The age counts from the holder's request, so it includes the holder's time in the queue. If the key has changed
-    // hands, the age is mostly that time, and would wrongly suggest a slow holder. It is then omitted.
+    // `age` is the time since the holder requested the lock, so it includes the holder's own wait in the queue. If the
+    // key changed hands while this call waited, the latest holder may have only just got the lock. A large `age` would
+    // then wrongly suggest a slow holder, so the message leaves `age` out.
     const whoHolds = contention.hasChangedHands
         ? `The latest holder is ${holderText}.`
         : `The holder is ${holderText}, and requested the lock ${age} ms ago.`;
@@ -61,14 +62,18 @@ function describeWait(contention: Contention): string {
 
 function describeHolders({ holderId, hasChangedHands, waitersAhead }: Contention): string {
     if (holderId === undefined) return 'It is held or awaited by other callers.';
-    // Other libraries can write the same value for every holder, so an unchanged value proves nothing.
+    // If another library holds the key, do not say whether the key has changed hands. That library may write the same
+    // value for every holder, so several holders in a row would look like one.
     if (parseHolderId(holderId) === undefined) return 'It is held by a foreign holder.';
     const hasWaited = waitersAhead !== undefined;
     if (!hasWaited) return 'It is held by another caller.';
     return hasChangedHands ? 'It changed hands during the wait.' : 'One holder kept it for the whole wait.';
 }
 
-/** Whether the call may have waited for a lock that its own caller holds. */
+/**
+ * Whether the call may have blocked itself. That happens if code that holds a lock requests the same key again, without
+ * passing its lease as the context.
+ */
 function mayBeNested({ context }: AcquireRequest, contention: Contention, clientIds: readonly string[]): boolean {
     const holder = parseHolderId(contention.holderId ?? '');
     if (holder === undefined || contention.hasChangedHands || !clientIds.includes(holder.clientId)) return false;

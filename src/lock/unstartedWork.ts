@@ -28,8 +28,8 @@ export function unstartedWorkError(result: unknown, argument: string, predicate 
 }
 
 /**
- * A `subscribe` method alone proves nothing, because a Redis client or a mailing list has one too. An Observable also
- * has an operator method, or the member through which the libraries recognize each other's Observables.
+ * Looking for a `subscribe` method is not enough, because other objects, such as a Redis client, have one too. So the
+ * value must also have a method that is typical of Observables, such as `pipe`.
  */
 function isObservable(value: object): boolean {
     if (!hasMethod(value, 'subscribe')) return false;
@@ -40,14 +40,17 @@ function isObservable(value: object): boolean {
 }
 
 /**
- * Checks the shape, which also covers generators that a compiler has translated for an older runtime. The iterators of
- * arrays and maps have no `throw` method.
+ * Recognizes a generator by its methods, so that it also finds one that a compiler has turned into a plain object.
+ * Requiring `throw` rules out the ordinary iterators of arrays and maps.
  */
 function isGenerator(value: object): boolean {
     return hasMethod(value, 'next') && hasMethod(value, 'throw') && hasMethod(value, 'return');
 }
 
-/** Checks with `in` before it reads the property. Some proxies return a method for any name, and others throw. */
+/**
+ * The value may be a Proxy that invents a method for any name that is read, or that throws for an unknown name. So this
+ * function reads the property only if `in` confirms that the property exists.
+ */
 function hasMethod(value: object, name: PropertyKey): boolean {
     return name in value && typeof Reflect.get(value, name) === 'function';
 }
