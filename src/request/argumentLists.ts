@@ -10,9 +10,10 @@ import type { AcquireOptions } from './AcquireOptions';
 export type CallbackArgs<Callback> = [Callback] | [AcquireOptions | undefined, Callback];
 
 /**
- * Supplies the options if the caller omitted them before the callback.
+ * Turns the arguments `(callback)` or `(options, callback)` into the pair `[options, callback]`. Omitted options become
+ * `{}`.
  *
- * @throws BadRequestException `BAD_ARGUMENT` unless the callback is a function, and the last argument
+ * @throws BadRequestException `BAD_ARGUMENT` if the callback is not a function, or is not the last argument
  */
 export function parseCallbackArgs<Callback>(
     method: 'withLock' | 'tryWithLock' | 'campaign',
