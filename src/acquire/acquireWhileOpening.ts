@@ -33,11 +33,13 @@ export async function acquireWhileOpening(
             return await new Acquisition(session, { ...request, timeout }).run();
         } catch (error) {
             if (!isTransientError(error)) throw error;
-            // The timeout has elapsed in the middle of an attempt. An earlier attempt's error says more about the cause.
+            // If the session is still opening, the error only says that the call has timed out. Prefer the error of an
+            // earlier session that failed to open, because that error names the cause.
             if (session.status === 'opening') throw openingError ?? error;
             if (session.status !== 'closed' || timeUntil(deadline) <= REOPEN_DELAY_MS) throw error;
             if (timeout === Infinity && openingError === undefined) {
-                // A call that waits indefinitely would otherwise never reveal the problem.
+                // A call without a timeout keeps retrying for as long as Redis is unavailable, so it would hang without
+                // an explanation. Log the first failure.
                 const message = 'Still waiting for lock %s: %s';
                 session.telemetry.log('warn', request, message, formatKeys(request.keys), error.message);
             }
