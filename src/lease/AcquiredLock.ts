@@ -13,9 +13,11 @@ import { validateReentry } from './validateReentry';
 import type { LockTerms } from './validateReentry';
 
 /**
- * A nested call normally renews the lock if less than the call's TTL is left. In a multi-key lock, this fraction of the
- * TTL is enough. A renewal sends one request for each key of the lock, so a loop that re-enters each of 1,000 keys
- * would otherwise send a million requests.
+ * A nested call normally renews the lock unless the call's whole TTL is left. If the lock has several keys, the call
+ * skips the renewal as long as this fraction of its TTL is left.
+ *
+ * A renewal sends one request for each key of the lock. If every nested call renewed, a loop that makes one nested call
+ * for each of 1,000 keys would send a million requests.
  */
 const MULTI_KEY_TTL_FRACTION = 0.9;
 
@@ -124,8 +126,8 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
     }
 
     /**
-     * Whether a critical section under this lock is known to be still running, because its lease has not been released.
-     * Leases of `acquireLock` and `tryAcquireLock` do not count, because their callers often omit the release.
+     * Whether the lock has an unreleased lease, which means that a critical section is still running. Leases of kind
+     * `toolkit` (from `acquireLock` and `tryAcquireLock`) are ignored, because their callers often never release them.
      */
     isInUse(): boolean {
         return [...this.#leases].some(({ kind }) => kind !== 'toolkit');
@@ -219,8 +221,8 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         let longestTtl = 0;
         for (const lease of this.#leases) {
             if (lease.autoRenew) longestTtl = Math.max(longestTtl, lease.ttl);
-            // No lease asks for more than the current renewal TTL, so the search can stop at a lease with that TTL.
-            // Searching all leases each time would take quadratic time with many nested calls.
+            // The current renewal TTL was the longest of all leases, so no remaining lease can exceed it. Stop as soon
+            // as a lease has that TTL. With many nested calls, a full search at each release would take quadratic time.
             if (longestTtl === this.#grant.renewalTtl) break;
         }
         this.#updateMembershipAndRenewal(longestTtl);
@@ -233,7 +235,12 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         for (const lease of this.#leases) lease.abortSignal(reason);
     }
 
-    /** @param renewalTtl the longest TTL among the leases that ask for automatic renewal, or 0 if none does */
+    /**
+     * Applies a change of the leases. The lock stays registered with the session only while `close` would have to act
+     * on one of its leases. Automatic renewal starts, stops or changes its TTL.
+     *
+     * @param renewalTtl the longest TTL among the leases that ask for automatic renewal, or 0 if none does
+     */
     #updateMembershipAndRenewal(renewalTtl: number): void {
         if (this.#grant.hasEnded) return;
         if (this.#isAffectedByClose()) this.#membership ??= this.session.members.add(this);
@@ -244,7 +251,8 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
     }
 
     #reportRenewalChange(): void {
-        // A leader is meant to hold its lock indefinitely, so the metrics do not track the age of its lock.
+        // The gauge `lease.oldest_age` reveals holders that are stuck. An elected leader holds its lock indefinitely on
+        // purpose, and would look stuck. So the lock of an election is left out of that gauge.
         this.session.telemetry.renewalChanged(this.#isRenewing, this.#isElection ? undefined : this.#holdMeasurement);
     }
 
@@ -270,8 +278,8 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         if (!grant.isHeld()) throw this.notHeldError();
         validateReentry(request, grant, this);
         const ttl = request.hasExplicitTtl ? request.ttl : grant.ttl;
-        // A nested `acquireLock` or `tryAcquireLock` never keeps the lock renewed, because its caller may forget to
-        // release it.
+        // The caller of `acquireLock` or `tryAcquireLock` (kind `toolkit`) may forget to release its nested lease. If
+        // that lease were renewed automatically, the lock would never expire after the outer call has ended.
         const autoRenew = request.autoRenew && request.kind !== 'toolkit';
         // If the automatic renewals already maintain this TTL, the call needs no request, so it also works in an outage.
         const isTtlMaintained = autoRenew && this.#isRenewing && ttl <= grant.ttl;
@@ -323,8 +331,9 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
     }
 
     /**
-     * Renews at once if automatic renewal is on, because the server may have restarted or been replaced. If the server
-     * no longer has the key, the renewal restores it during the grace period, and otherwise reveals the loss.
+     * Renews at once if automatic renewal is on, because the server may have restarted without the key. Within
+     * `options.grace_period` after such a restart, the renewal recreates the key. At any other time, a missing key
+     * makes the renewal report the lock as lost.
      */
     onConnectionChange(): void {
         this.#grant.checkExpiryAndRenew();
@@ -360,14 +369,17 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         this.#loss.isReported = true;
         const { settings, telemetry } = this.session;
         const { cause } = this.#loss;
-        // The caller of `acquireLock` gets neither a signal nor an error, so only the log can explain what has happened.
+        // The caller of `acquireLock` or `tryAcquireLock` (kind `toolkit`) gets no signal and no error when its lock
+        // expires. The log is its only hint, so the message also explains how to avoid the expiry.
         const hasOutlastedTtl = cause === EXPIRED && lease.kind === 'toolkit' && !settings.auto_renew;
         telemetry.lockLost(lease.context, this.#grant.keys, hasOutlastedTtl ? describeLateRelease(lease.ttl) : cause);
     }
 
     /**
-     * Leaves the session, and reports the end of the hold. The grant must have ended before this call. The application's
-     * telemetry listeners run synchronously, and could otherwise re-enter a lock that is about to be released.
+     * Unregisters the lock from the session, and reports to the telemetry that the lock is no longer held.
+     *
+     * Call this only after the grant has ended. The application's telemetry listeners run synchronously in this method.
+     * If the lock still counted as held, a listener could re-enter it just before its keys are released.
      */
     #onGrantEnded(outcome: 'released' | 'lost', wasRenewing: boolean): void {
         this.#leaveSession();

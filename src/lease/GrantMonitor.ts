@@ -4,8 +4,8 @@ import { Deadline } from './Deadline';
 import type { Instant } from './Deadline';
 
 /**
- * With `renewDeadline`, a renewal begins no later than halfway to that deadline, which leaves the other half for
- * retries. The default deadline of `campaign` is two thirds of the TTL, so a leader renews at the usual interval.
+ * With the option `renewDeadline`, the lease ends unless a renewal succeeds within that time. So a renewal begins when
+ * at most half of that time has passed, which leaves the other half for retries.
  */
 const RENEWALS_PER_RENEW_DEADLINE = 2;
 const RETRIES_PER_TTL = 10;
@@ -37,11 +37,13 @@ interface RenewLimit {
  *
  * There are two deadlines, and the grant ends at the earlier one:
  *
- * - The expiry is the inherited {@link Deadline}. Until then, the store has the keys. As the end of `maxHoldTime`
- *   approaches, renewals use a shorter TTL, so that the expiry never moves past that end.
+ * - The expiry is the inherited {@link Deadline}. Until then, the store has the keys.
  * - The renew deadline exists if the call has set `renewDeadline`. It normally precedes the expiry by a fixed margin.
- *   But it is computed from the TTL that a renewal asked for, even if `maxHoldTime` has shortened that TTL. Otherwise,
- *   a holder whose renewals all succeed would lose its lease one margin before the end of `maxHoldTime`.
+ *   For example, a TTL of 30 s and a `renewDeadline` of 20 s give a margin of 10 s.
+ *
+ * Near the end of `maxHoldTime`, renewals send a shorter TTL, so that the expiry never moves past that end. The renew
+ * deadline is still computed from the full TTL. If it used the shorter TTL, the holder in the example would lose its
+ * lease 10 s before the end of `maxHoldTime`, although all its renewals had succeeded.
  *
  * The watchdog is a timer that fires when an automatic renewal is due, or at the deadline.
  */
@@ -72,7 +74,7 @@ export class GrantMonitor extends Deadline {
         if (renewDeadline < ttl) this.#renewLimit = { ttl, margin: ttl - renewDeadline, deadline: new Deadline() };
     }
 
-    /** By how much `renewDeadline` brings the deadline forward. */
+    /** How many milliseconds before the expiry of its keys the grant ends because of `renewDeadline`, or 0. */
     get margin(): number {
         return this.#renewLimit?.margin ?? 0;
     }
@@ -101,7 +103,10 @@ export class GrantMonitor extends Deadline {
         return this.#holdLimit === undefined ? Infinity : timeUntil(this.#holdLimit.endsAt);
     }
 
-    /** Completes the sentence `Lock "key" …`. Undefined until the deadline has passed. */
+    /**
+     * Returns why the grant has expired, or undefined if its deadline has not passed. The text is for messages, where
+     * it follows the words `Lock "key"`.
+     */
     causeOfExpiry(): string | undefined {
         if (this.remaining() > 0) return undefined;
         if (this.#hasExceededHoldLimit()) return `exceeded its maxHoldTime of ${this.#holdLimit?.maxHoldTime} ms`;
@@ -110,8 +115,11 @@ export class GrantMonitor extends Deadline {
     }
 
     /**
-     * Whether the grant has ended for lack of a renewal. Either an automatic renewal failed or got no reply, or the
-     * renew deadline passed before the expiry. Reaching `maxHoldTime` does not count.
+     * Whether the grant has ended because it was not renewed in time. Reaching `maxHoldTime` does not count. There are
+     * two cases:
+     *
+     * - The last automatic renewal has failed, or has had no reply.
+     * - The grant has ended although its keys have not expired yet, which means that it has missed `renewDeadline`.
      */
     hasFailedToRenew(): boolean {
         if (this.remaining() > 0 || this.#hasExceededHoldLimit()) return false;
@@ -119,10 +127,10 @@ export class GrantMonitor extends Deadline {
     }
 
     /**
-     * Applies `maxHoldTime`. Like the current deadline, it counts from when the request that set that deadline was
-     * sent.
+     * Sets the moment at which `maxHoldTime` ends. The hold began when the current TTL did, so its start is computed as
+     * the expiry minus that TTL.
      *
-     * @param ttl the TTL of that request
+     * @param ttl the TTL with which the lock was acquired or last renewed
      */
     limitHoldTime(maxHoldTime: number, ttl: number): void {
         if (maxHoldTime === Infinity) return;
@@ -142,15 +150,19 @@ export class GrantMonitor extends Deadline {
     }
 
     /**
-     * Extends the deadline after the store has confirmed a renewal. This does not reschedule the watchdog. Otherwise,
-     * frequent manual renewals with a short TTL would postpone the automatic renewal indefinitely.
+     * Extends the deadline after the store has confirmed a renewal.
      *
-     * @param ttl the TTL that {@link GrantMonitor.allowedTtl} returned for `requestedTtl`
-     * @returns false if the confirmation is too late
+     * The timer of the next automatic renewal is left alone. Suppose that the application calls `lease.renew(1000)`
+     * every 100 ms on a lock with a TTL of 30 s. If each call restarted the timer, the automatic renewal would never
+     * run, and the lock would end up with only 1 s left instead of 30 s.
+     *
+     * @param ttl the TTL of the renewal, which `maxHoldTime` may have made shorter than `requestedTtl`
+     * @returns false if the grant has ended, or its deadline has passed, before the confirmation arrived
      */
     confirmRenewal(sentAt: Instant, ttl: number, requestedTtl: number): boolean {
-        // A reply after the deadline must not revive the lease. A renewal can restore a key that is missing from the
-        // store, so its success does not prove that nobody else has held the key since the deadline.
+        // A successful reply after the deadline must not revive the lease, because the lock may have had another
+        // holder. For example, the key expires, another client acquires it, and Redis then restarts without its data.
+        // During `options.grace_period`, a delayed renewal recreates the missing key, and so reports success.
         if (this.remaining() === 0) return false;
         this.extend(sentAt, ttl);
         this.#renewLimit?.deadline.extend(sentAt, requestedTtl, this.margin);
@@ -161,8 +173,8 @@ export class GrantMonitor extends Deadline {
     /**
      * Starts the automatic renewals or changes their TTL. A TTL of 0 stops them.
      *
-     * A mere change of the TTL does not reschedule the watchdog. Otherwise, frequent reentrant calls would postpone the
-     * renewal indefinitely.
+     * If only the TTL changes, the timer of the next renewal keeps running. Every nested call can change the TTL. If
+     * each change restarted the timer, frequent nested calls would keep it from ever firing.
      */
     setRenewalTtl(ttl: number): void {
         const startsOrEnds = (ttl === 0) !== (this.#renewalTtl === 0);
@@ -184,8 +196,8 @@ export class GrantMonitor extends Deadline {
         // Set the watchdog to the deadline first, so that the expiry is reported on time even if the renewal hangs.
         this.#runWatchdogIn(this.remaining());
         if (this.#renewalTtl === 0) return;
-        // With `renewDeadline`, renew for at least the TTL of the grant. A reentrant call may have asked for a TTL that
-        // is shorter than the margin, and such a renewal would not extend the lease at all.
+        // With `renewDeadline`, the lease ends a fixed time before its keys expire, for example 10 s. Renewing for a
+        // nested call's TTL of 5 s would then not extend the lease at all. So renew for at least the original TTL.
         const ttl = Math.max(this.#renewalTtl, this.#renewLimit?.ttl ?? 0);
         this.#isRenewalUnconfirmed = true;
         try {
@@ -217,8 +229,9 @@ export class GrantMonitor extends Deadline {
 
     #scheduleWatchdog(): void {
         const [ttl, remaining] = [this.#renewalTtl, this.remaining()];
-        // Once the deadline is at the end of `maxHoldTime`, a renewal only serves to detect a loss. Renewals then keep
-        // their usual interval, instead of becoming more frequent as the deadline approaches.
+        // The next renewal is normally due after a fraction of the time that is left. But once the expiry has reached
+        // the end of `maxHoldTime`, renewals cannot extend it, and would follow each other faster and faster. They then
+        // only serve to detect a loss, so their interval is based on the full TTL instead.
         const span = this.#holdLimit?.isReached ? ttl : Math.min(ttl, this.untilExpiry());
         const interval = Math.min(span / RENEWALS_PER_TTL, this.#untilRenewDeadline() / RENEWALS_PER_RENEW_DEADLINE);
         this.#runWatchdogIn(ttl === 0 ? remaining : Math.min(interval, remaining));

@@ -29,7 +29,8 @@ export function allowManyListeners(signal: AbortSignal): void {
     try {
         setMaxListeners(0, signal);
     } catch {
-        // A jsdom signal is not a Node.js EventTarget, and never warns.
+        // `setMaxListeners` throws for a jsdom signal, which is not a Node.js EventTarget. Such a signal never causes
+        // the warning, so the error can be ignored.
     }
 }
 
