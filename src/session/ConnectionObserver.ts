@@ -10,12 +10,12 @@ import type { WaiterRegistry } from './Waiter';
 const MAX_CAUSES_PER_OUTAGE = 10;
 
 /**
- * For this long after a reconnect that followed an idle timeout, an unexplained disconnect from another node counts as
- * an idle timeout too, and not as an outage.
+ * The nodes of a Cluster or of Redlock close their idle connections at about the same time. The client reconnects to
+ * the first node, and then renews its leases. A renewal can be in flight to a second node just when that node closes
+ * its connection. That connection does not look idle, so the client would report an outage.
  *
- * The nodes of a Cluster or of Redlock close their idle connections at about the same time. When the client has
- * reconnected to the first node, it renews its leases. A renewal can then be in flight to the second node just when
- * that node closes its connection, so that the connection does not look idle.
+ * This constant prevents that false alarm. For this long after the reconnect to the first node, a disconnect that
+ * another node does not explain counts as an idle timeout too.
  */
 const IDLE_CLOSE_SPREAD_MS = 500;
 
@@ -59,12 +59,12 @@ export class ConnectionObserver implements StoreListener {
     }
 
     /**
-     * Begins an outage, unless the server has merely closed an idle connection. In that case, an outage begins only if
-     * the reconnect fails.
+     * Records the start of an outage, unless the server has merely closed an idle connection. In that case, an outage
+     * begins only if the reconnect fails.
      *
-     * After an idle connection was closed, the leases are not renewed until the reconnect has succeeded or failed. An
-     * immediate renewal could not reach this server. It could also reach the other nodes just as they close their own
-     * idle connections, which would then look like an outage.
+     * The start of an outage makes the client renew its leases at once. A closed idle connection must not trigger that
+     * renewal, which could not reach this server anyway. The renewal could also reach other nodes just as they close
+     * their own idle connections, and those disconnects would then look like an outage.
      */
     onConnectionLost(address: string, cause: Error, wasIdle = false): void {
         const last = this.#lastIdleReconnect;
@@ -72,7 +72,10 @@ export class ConnectionObserver implements StoreListener {
         if (!wasIdle && !(followsOtherNode && isUnexplainedDisconnect(cause))) this.#beginOutage(address, cause);
     }
 
-    /** Logs each new cause of an outage once. A changed password, for example, shows only on reconnecting. */
+    /**
+     * Logs why a reconnect has failed, once for each distinct reason in an outage. The reason can be more useful than
+     * that of the disconnect. For example, only the reconnect reveals that the password has changed.
+     */
     onReconnectFailed(address: string, cause: Error): void {
         const [reported, reason] = [this.#reportedCauses.get(address), reasonOf(cause)];
         if (reported === undefined) return this.#beginOutage(address, cause);
@@ -112,8 +115,9 @@ export class ConnectionObserver implements StoreListener {
     }
 
     /**
-     * Reports a connection problem once the session has opened, which it can do although a Redlock node is down. If the
-     * session fails to open, the report is dropped, because the error of `open` already describes the problem.
+     * Runs `report` as soon as the session has opened. A problem can arise before that: with Redlock, a session opens
+     * even if one node is down. If the session fails to open, the report is dropped, because the error of `open`
+     * already describes the problem.
      */
     #reportIfOpened(report: () => void): void {
         this.#session.opened.then(report, () => undefined);
