@@ -6,9 +6,9 @@ import type { Measurement } from '../observability/Telemetry';
 import type { AcquireRequest, LeaseKind } from '../request/AcquireRequest';
 import type { Session, SessionMember } from '../session/Session';
 import type { ListNode } from '../util/LinkedList';
-import { isKeyLost, OWNERSHIP_LOST } from './Grant';
+import { isKeyLost, CAUSE_KEY_GONE } from './Grant';
 import type { Grant, Loss, LossListener } from './Grant';
-import { EXPIRED } from './GrantMonitor';
+import { CAUSE_EXPIRED } from './GrantMonitor';
 import { validateReentry } from './validateReentry';
 import type { LockTerms } from './validateReentry';
 
@@ -30,7 +30,7 @@ export interface AttachedLease {
     readonly autoRenew: boolean;
     readonly isAffectedByClose: boolean;
     releaseDirectly(): Promise<boolean>;
-    abortSignal(reason: Error): void;
+    abortWith(reason: Error): void;
     onClosing(): void;
     onReleaseFoundLoss(): void;
 }
@@ -120,9 +120,9 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
     }
 
     /** Whether the lock was lost because its automatic renewals failed, got no reply, or missed `renewDeadline`. */
-    hasFailedToRenew(): boolean {
+    hasMissedRenewal(): boolean {
         this.checkExpiry();
-        return this.#loss?.hasFailedToRenew === true;
+        return this.#loss?.hasMissedRenewal === true;
     }
 
     /**
@@ -210,7 +210,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
             this.session.telemetry.lockReleased(lease.context, this.#grant);
             return true;
         }
-        this.#loss = { cause: OWNERSHIP_LOST, hasFailedToRenew: false, isReported: false };
+        this.#loss = { cause: CAUSE_KEY_GONE, hasMissedRenewal: false, isReported: false };
         this.#reportLossOnce(lease);
         lease.onReleaseFoundLoss();
         return false;
@@ -232,7 +232,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
     interrupt(reason: Error): void {
         if (this.#grant.hasEnded) return;
         this.#interruption ??= reason;
-        for (const lease of this.#leases) lease.abortSignal(reason);
+        for (const lease of this.#leases) lease.abortWith(reason);
     }
 
     /**
@@ -244,7 +244,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
     #updateMembershipAndRenewal(renewalTtl: number): void {
         if (this.#grant.hasEnded) return;
         if (this.#isAffectedByClose()) this.#membership ??= this.session.members.add(this);
-        else this.#leaveSession();
+        else this.#removeFromSessionMembers();
         const wasRenewing = this.#isRenewing;
         this.#grant.setRenewalTtl(renewalTtl);
         if (this.#isRenewing !== wasRenewing) this.#reportRenewalChange();
@@ -344,7 +344,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         return false;
     }
 
-    #leaveSession(): void {
+    #removeFromSessionMembers(): void {
         this.#membership?.remove();
         this.#membership = undefined;
     }
@@ -358,10 +358,10 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         // A caller may let a lease without automatic renewal expire on purpose, so such an expiry is not logged here.
         // If the caller releases the lease afterwards, it has relied on the lock for too long, and `removeLease` logs
         // the loss then.
-        const isUnexpected = wasRenewing || loss.cause === OWNERSHIP_LOST;
+        const isUnexpected = wasRenewing || loss.cause === CAUSE_KEY_GONE;
         const [firstLease] = this.#leases;
         if (isUnexpected && firstLease !== undefined) this.#reportLossOnce(firstLease);
-        for (const lease of this.#leases) lease.abortSignal(this.notHeldError());
+        for (const lease of this.#leases) lease.abortWith(this.notHeldError());
     }
 
     #reportLossOnce(lease: Handle): void {
@@ -371,7 +371,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         const { cause } = this.#loss;
         // The caller of `acquireLock` or `tryAcquireLock` (kind `toolkit`) gets no signal and no error when its lock
         // expires. The log is its only hint, so the message also explains how to avoid the expiry.
-        const hasOutlastedTtl = cause === EXPIRED && lease.kind === 'toolkit' && !settings.auto_renew;
+        const hasOutlastedTtl = cause === CAUSE_EXPIRED && lease.kind === 'toolkit' && !settings.auto_renew;
         telemetry.lockLost(lease.context, this.#grant.keys, hasOutlastedTtl ? describeLateRelease(lease.ttl) : cause);
     }
 
@@ -382,7 +382,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
      * If the lock still counted as held, a listener could re-enter it just before its keys are released.
      */
     #onGrantEnded(outcome: 'released' | 'lost', wasRenewing: boolean): void {
-        this.#leaveSession();
+        this.#removeFromSessionMembers();
         if (wasRenewing) this.#reportRenewalChange();
         this.#holdMeasurement?.end(outcome);
     }

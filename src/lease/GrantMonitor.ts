@@ -12,7 +12,7 @@ const RETRIES_PER_TTL = 10;
 const MAX_RETRY_DELAY_MS = 1000;
 
 /** The cause of an expiry that neither a failed renewal nor `maxHoldTime` explains. */
-export const EXPIRED = 'expired';
+export const CAUSE_EXPIRED = 'expired';
 
 /** The state of `maxHoldTime`. */
 interface HoldLimit {
@@ -66,7 +66,7 @@ export class GrantMonitor extends Deadline {
     /**
      * @param renewDeadline has no effect unless it is less than `ttl`
      * @param onWatchdog called when the watchdog fires. It must end the grant if {@link GrantMonitor.causeOfExpiry}
-     * returns a cause, and then call {@link GrantMonitor.renewAutomatically}.
+     * returns a cause, and then call {@link GrantMonitor.runAutomaticRenewal}.
      */
     constructor(ttl: number, renewDeadline: number, onWatchdog: () => void) {
         super();
@@ -111,7 +111,7 @@ export class GrantMonitor extends Deadline {
         if (this.remaining() > 0) return undefined;
         if (this.#hasExceededHoldLimit()) return `exceeded its maxHoldTime of ${this.#holdLimit?.maxHoldTime} ms`;
         const renewalError = this.#renewalError?.message.replace(/\.$/, '');
-        return renewalError === undefined ? EXPIRED : `expired because it could not be renewed: ${renewalError}`;
+        return renewalError === undefined ? CAUSE_EXPIRED : `expired because it could not be renewed: ${renewalError}`;
     }
 
     /**
@@ -121,7 +121,7 @@ export class GrantMonitor extends Deadline {
      * - The last automatic renewal has failed, or has had no reply.
      * - The grant has ended although its keys have not expired yet, which means that it has missed `renewDeadline`.
      */
-    hasFailedToRenew(): boolean {
+    hasMissedRenewal(): boolean {
         if (this.remaining() > 0 || this.#hasExceededHoldLimit()) return false;
         return this.#isRenewalUnconfirmed || this.untilExpiry() > 0;
     }
@@ -192,7 +192,7 @@ export class GrantMonitor extends Deadline {
      *
      * @param renew resolves to whether the lock is still held
      */
-    async renewAutomatically(renew: (ttl: number) => Promise<boolean>): Promise<void> {
+    async runAutomaticRenewal(renew: (ttl: number) => Promise<boolean>): Promise<void> {
         // Set the watchdog to the deadline first, so that the expiry is reported on time even if the renewal hangs.
         this.#runWatchdogIn(this.remaining());
         if (this.#renewalTtl === 0) return;
