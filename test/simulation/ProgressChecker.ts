@@ -44,9 +44,10 @@ const PROMPT_MS = 200;
 const INITIAL_PATIENCE_MS = 100;
 
 /**
- * Beside callers that nest the keys in reverse order, the keys stand idle for no longer than this, except once after a
- * slow hold. docs/design.md states this bound. It does not follow from the rule for the patience, but is the purpose of
- * that rule, and so must stay when the rule changes.
+ * The simulation has a load in which some callers pass two keys as an array, and others nest them in reverse order, with
+ * short holds. The keys then stand idle for no longer than this, except once after a slow hold. The bound does not
+ * follow from the rule for the patience, but is the purpose of that rule, and so must stay when the rule changes. Other
+ * loads can stall for longer, which is why docs/guarantees.md advises against mixing the two styles.
  */
 const MAX_USUAL_STALL_MS = 3000;
 
