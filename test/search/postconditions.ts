@@ -267,7 +267,8 @@ export const POSTCONDITIONS = {
     'RELEASE replies whether the lock was held or could have been reclaimed': of('RELEASE', (run) => {
         const { before, reply, request } = run;
         const { holderId } = request;
-        // In the last millisecond of the key, either reply is right.
+        // In the last millisecond of the key, either reply is right. The lease has already ended by then, and the
+        // lock is free afterwards in both cases.
         if (before.lockValue === holderId && before.ttlOf(LOCK_KEY) === 0) return true;
         return reply === Number(before.holders.has(holderId) || mayReclaim(before, holderId));
     }),

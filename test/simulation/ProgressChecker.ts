@@ -278,6 +278,7 @@ export class ProgressChecker {
             if (this.#isUnreleasable(holderId, server)) return endsAt + WAIT_RECOVERY_MS;
             const claims = this.#claimsOf(holderId, key);
             // A waiter that has turned to another Redlock node during a fault stays in that node's queue.
+            // If the node reserves the key for that waiter after the fault has healed, its vote is unavailable for 1 s.
             const mayBeLeftInQueue =
                 server !== servers[0] &&
                 claims.some(({ requestedAt }) => requestedAt < disturbedUntil + RELEASE_RECOVERY_MS);

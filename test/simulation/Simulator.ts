@@ -24,7 +24,14 @@ const MAX_RECONNECT_DELAY_MS = 1000;
 /** A new connection is ready after a few round trips. */
 const HANDSHAKE_MS = 20;
 
-/** After a fault, a waiter may have missed its notification, and polls within 2 s, plus 10 ms for each position. */
+/**
+ * After a fault, a waiter polls within 2 s, plus 10 ms for each position in the queue. Until that poll, the waiter may
+ * not know that its turn has come, for one of these reasons:
+ *
+ * - The fault has lost its notification.
+ * - A late request, or the undoing of a `resume`, has given it the lock. Neither sends a notification.
+ * - The waiter ahead of it had to resend its request, and has thereby moved to the end of the queue.
+ */
 export const WAIT_RECOVERY_MS = 2500;
 
 /** The guarantees assume that clocks drift by less than this. */
