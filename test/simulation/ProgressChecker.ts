@@ -51,7 +51,7 @@ const INITIAL_PATIENCE_MS = 100;
  */
 const MAX_USUAL_STALL_MS = 3000;
 
-/** The patience of a multi-key call after it has run out this many times, as docs/design.md states it. */
+/** The patience of a multi-key call after it has run out this many times, as the comment on MultiKeyPolicy states it. */
 function patienceAfter(expiries: number): { readonly min: number; readonly max: number } {
     const base = INITIAL_PATIENCE_MS * 3 ** Math.max(0, expiries - 2);
     return { min: base * 1.5 ** expiries, max: base * 2 ** expiries };
