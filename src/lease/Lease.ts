@@ -11,8 +11,8 @@ import type { IContext } from 'pip-services4-components-node';
  * released.
  *
  * Every method is bound to its lease, so it can be destructured or passed on, as in `work().finally(lease.release)`.
- * A lease is an ordinary object, so a test can spy on its methods. A copy such as `{ ...lease }` has every member except
- * `signal`.
+ * A test can spy on the methods of a lease, but `withLock` and `await using` release the lock without calling `release`.
+ * A copy such as `{ ...lease }` has every member except `signal`.
  *
  * @example
  * ```ts
