@@ -16,23 +16,19 @@ interface Environment {
 }
 
 const CPUS_KEPT_AWAKE = `- A background process with the lowest priority keeps each CPU from sleeping. On a virtual \
-machine, waking a CPU can take longer than a request to Redis, and that delay varies with the load on the host. \
-\`npm run bench -- --allow-idle\` lets the CPUs sleep.
+machine, waking a CPU can take longer than a request to Redis, and that delay varies with the load on the host.
 `;
 
 /** Renders docs/benchmarks.md. */
 export function renderReport(sections: readonly string[], { versions, rounds, areCpusKeptAwake }: Environment): string {
     const software = Object.entries(versions).map(([name, version]) => `${name} ${version}`);
-    // The range misses the true median only if all rounds fall on the same side of it.
-    const confidencePercent = Math.floor(100 * (1 - 2 * 0.5 ** rounds));
     return `# Benchmarks
 
 ![${CHART_TITLE}](benchmarks.svg)
 
 This page compares this lock with other Redis locks for Node.js. \`npm run bench\` generates the page, in about ten \
 minutes. The absolute figures depend on the machine, so run the benchmark on yours before you \
-[plan capacity](operations.md#capacity). To print only some of the tables, name them: \
-\`npm run bench -- --only contended,overload\`.
+[plan capacity](operations.md#capacity).
 
 ## How to read the tables
 
@@ -40,8 +36,8 @@ A _caller_ is a loop that acquires a lock and releases it. A _grant_ is one succ
 time from requesting a lock to getting it, and p50 and p99 are the median and the 99th percentile of the waits. \
 [Method](#method) defines the command and CPU columns, and the terms "loopback" and "simulated network".
 
-Each measurement runs for ${rounds} rounds. Each round gives one result. A cell shows the median of these results, \
-followed in parentheses by the lowest and the highest result.
+Each measurement runs for ${rounds} rounds. A cell shows the median of the rounds, followed in parentheses by the \
+lowest and the highest result. More grants per second are better. For waits, commands and CPU time, lower is better.
 
 A row in bold divides one lock's figure by another's. "Best other lock" is chosen separately for each column, and the \
 cell names it. The parentheses show the lowest and the highest ratio that a single round had. If that range includes 1, \
@@ -63,9 +59,6 @@ These locks run on ioredis connections. A row marked **auto-pipelined** has the 
 once, but delays a single command. So the tables with a high rate of requests show each lock with and without the \
 option, and the ratios and the chart use the better figure.
 
-Some tables have no auto-pipelined rows, because their callers spend most of their time waiting for a holder or for \
-the network. [One contended key](#one-contended-key) shows how much the option changes in that situation.
-
 This lock runs with its default options, unless a row says otherwise. Every lock has a TTL of ${TTL_MS / 1000} s, and \
 waits for a busy key without a time limit.
 
@@ -80,12 +73,10 @@ compete for a key are spread over four clients, and each client has its own conn
 that delays the traffic in both directions.
 - After a warm-up, every round measures each row of a table in turn, and the next round reverses the order. A disturbance \
 on the machine therefore affects all rows alike.
-- The range in parentheses is also a confidence interval. If the rounds are independent, the median that a very long \
-run would find lies in that range with a confidence of ${confidencePercent}%. Another machine, or another run on a \
-shared host, can differ by more.
+- Another machine, or another run on a shared host, can differ by more than the range in parentheses.
 - Under contention, a round begins once all callers are running. When it ends, the callers make no new requests, but \
 those that are still waiting are served, and their waits count. So a wait as long as the round means that a caller got \
-the lock only because the others had stopped. In a longer round, that caller would have waited longer.
+the lock only because the others had stopped.
 - "Commands per grant" counts the commands that the clients send, including the release and all unsuccessful attempts. \
 A script counts as one command.
 - "Redis CPU per grant" is the CPU time of the Redis process, divided by the number of grants. It includes the scripts \
@@ -106,9 +97,7 @@ export function renderSection({ scenario, roundTripMs, series }: ScenarioResult)
     ];
     return `## ${scenario.title}
 
-${scenario.description}
-
-${scenario.legend}
+${scenario.description}${scenario.legend ? `\n\n${scenario.legend}` : ''}
 
 ${rows.map((cells) => `| ${cells.join(' | ')} |`).join('\n')}
 

@@ -22,8 +22,8 @@ export interface Scenario {
     readonly title: string;
     /** Describes the workload and the mechanisms involved. It must hold whatever the figures turn out to be. */
     readonly description: string;
-    /** What the figures are, and which direction is better. */
-    readonly legend: string;
+    /** What the figures are, and which direction is better, unless the page's introduction says so. */
+    readonly legend?: string;
     readonly deployment: DeploymentName;
     readonly adapters: readonly LockAdapter[];
     readonly ratios: readonly Ratio[];
@@ -48,9 +48,6 @@ const SHORTER_TIMEOUT_MS = OVERLOAD.deadlineMs - 50;
 /** Half as many waiters as can be served within the deadline, as the recipe "Shed load on a busy key" recommends. */
 const MAX_WAITERS = OVERLOAD.deadlineMs / OVERLOAD.workMs / 2;
 
-const CONTENTION_LEGEND = 'More grants per second are better. In the other columns, lower is better.';
-const UNCONTENDED_LEGEND = 'More grants per second and less Redis CPU time are better.';
-
 export const SCENARIOS = {
     contended: {
         title: 'One contended key',
@@ -64,7 +61,6 @@ others wait for a long time.
 The row "PUBLISH limit" is not a distributed lock. It keeps its queue in local memory, and wakes the next waiter with \
 one \`PUBLISH\`. It shows the best speed that a lock could reach if every handover to the next holder goes through \
 Redis.`,
-        legend: CONTENTION_LEGEND,
         deployment: 'network',
         adapters: [thisLock, ...withBothSettings(LIBRARIES), toolkitAlgorithm, publishLimit],
         ratios: [
@@ -78,7 +74,6 @@ Redis.`,
         title: 'One contended key, from separate processes',
         description: `The same 50 callers run in ${PROCESSES} processes with one client each, as the instances of a service \
 would. This shows whether the previous table depends on the callers sharing one event loop.`,
-        legend: CONTENTION_LEGEND,
         deployment: 'network',
         adapters: PROCESS_ADAPTERS,
         ratios: [{ of: thisLock, to: LIBRARIES }],
@@ -90,7 +85,6 @@ would. This shows whether the previous table depends on the callers sharing one 
         description: `Only four callers compete for the key across the simulated network, and each holds it for 5 ms. \
 With so few waiters, polling costs Redis little. This lock still maintains its queue and notifies a waiter for every \
 grant.`,
-        legend: CONTENTION_LEGEND,
         deployment: 'network',
         adapters: [thisLock, ...OTHER_LOCKS],
         ratios: [{ of: thisLock, to: OTHER_LOCKS }],
@@ -145,7 +139,6 @@ therefore starts its work, but cannot complete it.`,
         description: `50 callers each lock two random keys out of 20 for 5 ms, as a transfer between two accounts would. \
 This lock waits in the queue of each key. redlock takes both keys or neither, and polls until both are free. \
 redis-semaphore cannot lock several keys in one call, so the benchmark locks them one after the other, in sorted order.`,
-        legend: CONTENTION_LEGEND,
         deployment: 'network',
         adapters: [thisLock, ...LIBRARIES],
         ratios: [{ of: thisLock, to: LIBRARIES }],
@@ -157,7 +150,6 @@ redis-semaphore cannot lock several keys in one call, so the benchmark locks the
         description: `40 callers each lock one random key out of 10 for 5 ms. One more caller needs all 10 keys at once, \
 also for 5 ms, although they are hardly ever free at the same time. If the table shows no grants for that caller, it got \
 its keys only when the others stopped at the end of the round.`,
-        legend: 'More grants per second and a shorter wait are better.',
         deployment: 'network',
         adapters: [thisLock, ...LIBRARIES],
         ratios: [],
@@ -186,7 +178,6 @@ Without contention, the toolkit algorithm does the least that any Redis lock mus
 script to release. This lock sends two requests as well, but both are scripts, which also check the wait queue and \
 issue a fencing token. When it has many requests to send, it combines them into fewer socket writes, much as \
 auto-pipelining does.`,
-        legend: UNCONTENDED_LEGEND,
         deployment: 'loopback',
         adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
         ratios: [{ of: thisLock, to: withBothSettings(OTHER_LOCKS) }],
@@ -197,7 +188,6 @@ auto-pipelining does.`,
         title: 'Uncontended locks in a Cluster',
         description: `The same callers use a Cluster with three primaries, all on the same machine, and their keys are \
 spread over all three. This lock combines its requests into fewer socket writes for each primary separately.`,
-        legend: UNCONTENDED_LEGEND,
         deployment: 'cluster',
         adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
         ratios: [{ of: thisLock, to: withBothSettings(OTHER_LOCKS) }],
@@ -213,7 +203,7 @@ that has one replica.
 With \`options.grace_period\`, each acquisition also reads the uptime of the server. With \`options.replicas\`, it reads \
 the uptime and also waits for the replica to confirm the lock. Here the replica runs on the same machine. In production, \
 each acquisition takes longer by the round trip between your primary and its replica.`,
-        legend: `${UNCONTENDED_LEGEND} The CPU time is that of the primary alone.`,
+        legend: 'The CPU time is that of the primary alone.',
         deployment: 'replicated',
         adapters: [defaultOptions, withGracePeriod, withReplica],
         ratios: [
@@ -230,10 +220,7 @@ Every request goes to every server, and a majority must grant the lock.
 
 This lock runs with \`options.topology: redlock\`, and does two things that the \`redlock\` package does not. It \
 checks the uptime of each server, so that a server which has just restarted cannot grant a lock twice. It also makes \
-sure that the next holder gets a higher [fencing token](guarantees.md#fencing-tokens). A token is a timestamp from the \
-server whose clock is furthest ahead, so this lock delays a release until the clocks of all granting servers have \
-passed that timestamp.`,
-        legend: UNCONTENDED_LEGEND,
+sure that the next holder gets a higher [fencing token](design.md#fencing-tokens-in-redlock), which can delay a release.`,
         deployment: 'redlock',
         adapters: [thisLock, ...withBothSettings([redlock])],
         ratios: [{ of: thisLock, to: withBothSettings([redlock]) }],
