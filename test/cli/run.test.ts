@@ -185,6 +185,21 @@ suite('redis-lock run', () => {
         assert.include(await cli.result(), { stdout: 'started\nsurvived', exitCode: 0 });
     });
 
+    suite('on Windows', () => {
+        const env = { NODE_OPTIONS: `--require ${JSON.stringify(require.resolve('./pretendWindows'))}` };
+
+        test('says why it does not start the command, and exits with 64', async () => {
+            const cli = new Cli(['run', 'windows', '--', 'echo', 'ran'], { uri: uriOf(server), env });
+            assert.include(await cli.result(), { stdout: '', exitCode: 64 });
+            assert.match(cli.stderr, /^redis-lock: .*Windows, because .*lock is lost.*\n$/);
+        });
+
+        test('the other commands still work', async () => {
+            const cli = new Cli(['inspect', 'windows'], { uri: uriOf(server), env });
+            assert.include(await cli.result(), { stderr: '', exitCode: 0 });
+        });
+    });
+
     suite('process tree', () => {
         suiteSetup(function () {
             // macOS has a different program of the same name.
