@@ -5,7 +5,7 @@ import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
-import { Cli, uriOf } from './Cli';
+import { Cli, UNREACHABLE_URI, uriOf } from './Cli';
 import type { CliOptions } from './Cli';
 
 /** Short enough that a renewal, and with it the discovery of a loss, comes within a second. */
@@ -183,6 +183,56 @@ suite('redis-lock run', () => {
         await waitForRenewal('nohup');
         cli.endInput('survived');
         assert.include(await cli.result(), { stdout: 'started\nsurvived', exitCode: 0 });
+    });
+
+    suite('before it has connected', () => {
+        const LONG_TIMEOUT = ['--timeout', '600000'];
+        const SHORT_CONNECT_TIMEOUT = ['--set', 'options.connect_timeout=500'];
+        const NOTICE = 'redis-lock: Waiting for Redis to become available, to acquire lock "job".\n';
+
+        const runAt = (uri: string, ...args: readonly string[]): Cli =>
+            new Cli(['run', 'job', ...args, '--', 'echo', 'ran'], { uri });
+
+        test('--timeout waits for a Redis that starts late, and does not blame a holder', async () => {
+            const lateServer = await RedisServer.start();
+            await lateServer.kill();
+            const cli = runAt(uriOf(lateServer), ...LONG_TIMEOUT, ...SHORT_CONNECT_TIMEOUT);
+            // The notice comes after 1 s, so the first attempt to connect has failed by then.
+            await waitFor(() => cli.stderr !== '');
+            await lateServer.restart();
+            assert.deepEqual(await cli.result(), { stdout: 'ran\n', stderr: NOTICE, exitCode: 0 });
+        });
+
+        test('exits with 69 when --timeout elapses', async () => {
+            const cli = runAt(UNREACHABLE_URI, '--timeout', '1500', ...SHORT_CONNECT_TIMEOUT);
+            assert.include(await cli.result(), { stdout: '', exitCode: 69 });
+            assert.match(cli.stderr, /^redis-lock: Redis at 127\.0\.0\.1:1 /m);
+        });
+
+        test('a signal ends the wait for Redis', async () => {
+            const cli = runAt(UNREACHABLE_URI, ...LONG_TIMEOUT, ...SHORT_CONNECT_TIMEOUT);
+            await waitFor(() => cli.stderr, NOTICE);
+            cli.kill('SIGTERM');
+            assert.deepEqual(await cli.result(), { stdout: '', stderr: NOTICE, exitCode: 143 });
+        });
+
+        test('does not wait for Redis without --timeout', async () => {
+            const cli = runAt(UNREACHABLE_URI, ...SHORT_CONNECT_TIMEOUT);
+            assert.include(await cli.result(), { stdout: '', exitCode: 69 });
+        });
+
+        test('--timeout does not retry a wrong password', async () => {
+            const cli = runAt(`redis://nobody:wrong@${server.host}:${server.port}`, ...LONG_TIMEOUT);
+            assert.include(await cli.result(), { stdout: '', exitCode: 69 });
+            assert.include(cli.stderr, 'WRONGPASS');
+        });
+
+        test('a short --timeout leaves the whole options.connect_timeout for connecting', async () => {
+            const cli = runAt(UNREACHABLE_URI, '--timeout', '1', '--set', 'options.connect_timeout=1000');
+            assert.include(await cli.result(), { stdout: '', exitCode: 69 });
+            // If the timeout had ended the attempt, the error would say that Redis did not reply.
+            assert.include(cli.stderr, '127.0.0.1:1 is unavailable');
+        });
     });
 
     suite('on Windows', () => {
