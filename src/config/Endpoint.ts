@@ -13,7 +13,8 @@ export interface Endpoint {
     /** A Unix socket, which takes the place of host and port. */
     readonly path?: string;
     readonly family?: number;
-    readonly db: number;
+    /** Undefined if the configuration names no database. The client then uses database 0. */
+    readonly db?: number;
     readonly username?: string;
     readonly password?: string;
     readonly usesTls: boolean;
@@ -41,7 +42,8 @@ const URI_PARAMETERS = ['db', 'family', 'username', 'password', 'tls', 'ssl'];
 export function readEndpoint(connection: ConfigParams, settings: Settings, tlsOption: string | undefined): Endpoint {
     const uri = readText(connection, 'uri')?.trim();
     const { tlsSwitches = [], ...location } = uri === undefined ? readHostAndPort(connection) : parseUri(uri);
-    if (location.db !== undefined && settings.db_num !== 0 && location.db !== settings.db_num) {
+    const db = settings.isDatabaseConfigured ? settings.db_num : location.db;
+    if (location.db !== undefined && location.db !== db) {
         throw badOption('options.db_num', 'contradicts the database in connection.uri.');
     }
     const switches = [...tlsSwitches, ...readTlsSwitches(connection)];
@@ -50,7 +52,7 @@ export function readEndpoint(connection: ConfigParams, settings: Settings, tlsOp
         ...location,
         host: location.host ?? 'localhost',
         port: location.port ?? (settings.topology === 'sentinel' ? SENTINEL_PORT : REDIS_PORT),
-        db: location.db ?? settings.db_num,
+        db,
         usesTls: decideTls(switches),
     };
 }

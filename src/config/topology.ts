@@ -18,8 +18,11 @@ export function validateEndpoints(endpoints: readonly Endpoint[], topology: Sett
     }
     // One client connects to all of these servers, and uses the parameters of the first connection for each.
     const [first] = endpoints;
+    const used = { ...first, db: first?.db ?? 0 };
     for (const name of ['usesTls', 'db', 'username', 'password'] as const) {
-        if (endpoints.every((endpoint) => !endpoint[name] || endpoint[name] === first?.[name])) continue;
+        const values = endpoints.map((endpoint) => endpoint[name]);
+        // A connection may leave a parameter out. But one that names database 0 has not left the database out.
+        if (values.every((value) => value === used[name] || (!value && value !== 0))) continue;
         throw badOption('connections', `of a ${topology} must agree on TLS, the database and the credentials.`);
     }
 }

@@ -128,7 +128,6 @@ export class ConnectionFactory {
         }
         const ignored = CLIENT_SECTIONS.flatMap((section) => namesInSection(this.#config, section));
         if (hasConnections(this.#config)) ignored.push('connection');
-        if (this.#settings.db_num !== 0) ignored.push('options.db_num');
         if (ignored[0] !== undefined) {
             throw badOption(ignored[0], 'cannot be combined with an ioredis client, which has its own settings.');
         }
@@ -142,12 +141,11 @@ export class ConnectionFactory {
             const text = `contradicts the keyPrefix "${clientPrefix}" of the ioredis client. Remove the option, or make it start with that prefix.`;
             throw badOption('options.key_prefix', text);
         }
-        this.#settings = {
-            ...this.#settings,
-            key_prefix,
-            db_num: currentDatabaseOf(original),
-            topology: topologyOf(original),
-        };
+        const db_num = currentDatabaseOf(original);
+        if (this.#settings.isDatabaseConfigured && this.#settings.db_num !== db_num) {
+            throw badOption('options.db_num', 'contradicts the database of the ioredis client. Remove the option.');
+        }
+        this.#settings = { ...this.#settings, key_prefix, db_num, topology: topologyOf(original) };
         return original;
     }
 

@@ -94,6 +94,7 @@ suite('redis-lock --config', () => {
     for (const [section, setting, message] of [
         ['connection: { uri: "rediss://127.0.0.1:1/3" }', 'connection.uri=', /cannot unset connection\.uri/],
         ['connection: { host: 127.0.0.1, port: 1 }', 'connection.ip=127.0.0.2', /no effect beside connection\.host/],
+        ['connection: { uri: "redis://127.0.0.1:1/2" }', 'options.db_num=0', /db_num contradicts/],
         ['credentials: [{ password: old }]', 'credential.password=new', /no effect beside credentials\.0\.password/],
     ] as const) {
         test(`refuses --set ${setting} if the file has ${section}`, async () => {
@@ -103,6 +104,13 @@ suite('redis-lock --config', () => {
             assert.strictEqual(exitCode, 64);
         });
     }
+
+    test('refuses a URI of database 2 if the file has db_num 0', async () => {
+        const file = writeConfig('- { descriptor: "a:lock:redis:b:1.0", options: { db_num: 0 } }');
+        const { stderr, exitCode } = await runCli(['list', '--config', file, '--uri', `${uriWithPassword}/2`]);
+        assert.include(stderr, 'db_num contradicts');
+        assert.strictEqual(exitCode, 64);
+    });
 
     test('ignores REDIS_LOCK_KEY_PREFIX even if the file sets no prefix', async () => {
         const file = writeConfig(`- { descriptor: "a:lock:redis:b:1.0", connection: { uri: "${uriWithPassword}" } }`);

@@ -3,6 +3,7 @@ import { createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
+import { RedisLock } from '../../../src';
 import { afterTest } from '../../support/hooks';
 import { connectionSettings, createLock, openLock } from '../../support/locks';
 import type { Settings } from '../../support/locks';
@@ -61,6 +62,11 @@ function redlock(...ports: number[]): Settings {
     return { ...connectionSettings(ports.map((port) => ({ host: '127.0.0.1', port }))), 'options.topology': 'redlock' };
 }
 
+function sentinels(firstUri: string, secondUri: string): Settings {
+    const options = { 'options.topology': 'sentinel', 'options.sentinel_name': 'primary' };
+    return { 'connections.0.uri': firstUri, 'connections.1.uri': secondUri, ...options };
+}
+
 const INVALID_COMBINATIONS: readonly [description: string, settings: Settings, message: RegExp][] = [
     ['tls: false with a rediss URI', { 'connection.uri': 'rediss://a', 'connection.tls': false }, /tls turns TLS off/],
     ['tls: false with the valkeys protocol', { host: 'a', protocol: 'valkeys', tls: false }, /tls turns TLS off/],
@@ -68,6 +74,18 @@ const INVALID_COMBINATIONS: readonly [description: string, settings: Settings, m
     ['tls: false with options.tls', { host: 'a', tls: false, 'options.tls.servername': 'b' }, /tls\.servername/],
     ['two ports', { 'connection.host': 'a:1', 'connection.port': 2 }, /connection\.port contradicts/],
     ['two databases', { 'connection.uri': 'redis://a/1', 'options.db_num': 2 }, /db_num contradicts/],
+    [
+        'db_num 0 with a URI of database 2',
+        { 'connection.uri': 'redis://a/2', 'options.db_num': 0 },
+        /db_num contradicts/,
+    ],
+    ['db_num 0 with ?db=2', { 'connection.uri': 'redis://a?db=2', 'options.db_num': '0' }, /db_num contradicts/],
+    [
+        'db_num 0 with a Redlock node of database 2',
+        { ...redlock(1, 2, 3), 'connections.2.uri': 'redis://a/2', 'options.db_num': 0 },
+        /db_num contradicts/,
+    ],
+    ['Sentinels with the databases 2 and 0', sentinels('redis://a/2', 'redis://b/0'), /must agree/],
     ['connection with connections', { ...redlock(1, 2, 3), 'connection.tls': true }, /cannot be combined/],
     ['Sentinel without a name', { host: 'a', 'options.topology': 'sentinel' }, /options\.sentinel_name/],
     ['several standalone servers', { 'connections.0.host': 'a', 'connections.1.host': 'b' }, /cluster or redlock/],
@@ -113,6 +131,31 @@ suite('Configuration validation', () => {
         test(`rejects ${name} together with an ioredis client`, async () => {
             const opening = openLock({ [name]: value }, new Redis(1, { lazyConnect: true }));
             assert.match((await assertRejects(opening, 'BAD_OPTION')).message, /ioredis client/);
+        });
+    }
+
+    test('rejects db_num 0 together with an ioredis client of database 2', async () => {
+        const opening = openLock({ 'options.db_num': 0 }, new Redis(1, { lazyConnect: true, db: 2 }));
+        assert.match((await assertRejects(opening, 'BAD_OPTION')).message, /db_num contradicts .* ioredis client/);
+    });
+
+    test('rejects db_num 0 with a URI of database 2 in a plain object', async () => {
+        const lock = new RedisLock({ connection: { uri: 'redis://a/2' }, options: { db_num: 0 } });
+        afterTest(() => lock.close(null));
+        assert.match((await assertRejects(lock.open(null), 'BAD_OPTION')).message, /db_num contradicts/);
+    });
+
+    // Nothing listens on these ports, so a valid configuration gets as far as CONNECTION_FAILED.
+    for (const [description, settings, client] of [
+        ['db_num 0 with an ioredis client of database 0', { 'options.db_num': 0 }, new Redis(1, { lazyConnect: true })],
+        ['a database and TLS for only the first Sentinel', sentinels('rediss://127.0.0.1:1/2', 'redis://127.0.0.1:2')],
+        [
+            'the defaults for only the second Sentinel',
+            sentinels('redis://127.0.0.1:1', 'redis://127.0.0.1:2/0?tls=false'),
+        ],
+    ] as const) {
+        test(`accepts ${description}`, async () => {
+            await assertRejects(openLock({ ...settings, 'options.connect_timeout': 1 }, client), 'CONNECTION_FAILED');
         });
     }
 });

@@ -42,6 +42,9 @@ suite('Connections', () => {
     for (const [template, expected] of [
         [{ 'connection.uri': 'redis://HOST:PORT' }, 'db=0 '],
         [{ 'connection.uri': 'redis://HOST:PORT/2' }, 'db=2 '],
+        [{ 'connection.uri': 'redis://HOST:PORT/2', 'options.db_num': '' }, 'db=2 '],
+        [{ 'connection.uri': 'redis://HOST:PORT', 'options.db_num': 0 }, 'db=0 '],
+        [{ 'connection.uri': 'redis://HOST:PORT/0', 'options.db_num': 0 }, 'db=0 '],
         [{ 'connection.uri': 'redis://HOST:PORT?db=3&family=0' }, 'db=3 '],
         [{ 'connection.uri': 'redis://HOST:PORT?ssl=false' }, 'db=0 '],
         [{ 'connection.uri': 'redis://us%40er:p%25ss%3Aw%2Frd@HOST:PORT' }, 'user=us@er '],
