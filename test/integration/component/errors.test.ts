@@ -1,9 +1,12 @@
 import { inspect } from 'node:util';
 import { assert } from 'chai';
 import { Redis as Redis5 } from 'ioredis5';
+import { ErrorDescriptionFactory, InvocationException } from 'pip-services4-commons-node';
+import { isLockError } from '../../../src';
 import type { RedisLock } from '../../../src';
 import { assertRejects } from '../../support/assertRejects';
 import { createLock, openLock } from '../../support/locks';
+import { waitForWaiters } from '../../support/lockState';
 import { RedisServer } from '../../support/RedisServer';
 
 suite('Errors', () => {
@@ -30,6 +33,34 @@ suite('Errors', () => {
             assert.include((await assertRejects(applicationCode(), code)).stack, 'at async applicationCode');
         });
     }
+
+    // Other libraries, such as Temporal, recognize a cancellation by this name.
+    suite('LOCK_ABORTED is named AbortError, and keeps its code and class,', () => {
+        function assertIsAbortError(error: unknown): void {
+            assert.propertyVal(error, 'name', 'AbortError');
+            assert.isTrue(isLockError(error, 'LOCK_ABORTED'));
+            assert.instanceOf(error, InvocationException);
+            assert.strictEqual(ErrorDescriptionFactory.create(error).code, 'LOCK_ABORTED');
+        }
+
+        test('if the signal has aborted before the call', async () => {
+            assertIsAbortError(await assertRejects(lock.acquire(null, 'key', { signal: AbortSignal.abort() })));
+        });
+
+        test('if the signal aborts while the call waits', async () => {
+            await lock.acquire(null, 'busy');
+            const controller = new AbortController();
+            const call = assertRejects(lock.withLock(null, 'busy', { signal: controller.signal }, () => undefined));
+            await waitForWaiters(lock, 'busy', 1);
+            controller.abort(new Error('The activity was cancelled.'));
+            assertIsAbortError(await call);
+        });
+
+        test('as the reason of the signal of a released lease', async () => {
+            const signal = await lock.withLock(null, 'key', (lease) => lease.signal);
+            assertIsAbortError(signal.reason);
+        });
+    });
 
     suite('LOCK_TIMEOUT', () => {
         test('is a 409 that names the key', async () => {
