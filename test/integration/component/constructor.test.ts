@@ -67,6 +67,16 @@ suite('A lock client that its constructor configures', () => {
         assert.isNotNull(await lock.tryAcquire(null, 'reopened'));
     });
 
+    test('is closed at the end of an await using block, which releases its leases', async () => {
+        const lock = construct(uri);
+        {
+            await using scopedLock = lock;
+            await scopedLock.acquire(null, 'scoped');
+        }
+        assert.strictEqual(await redis.client.exists('scoped'), 0);
+        await assertRejects(lock.acquire(null, 'scoped'), 'CLOSED');
+    });
+
     test('keeps its connection when it is given references', async () => {
         const lock = construct(uri);
         lock.setReferences(new References());
