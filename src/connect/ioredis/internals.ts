@@ -37,6 +37,8 @@
  * - A Cluster emits `+node` before it uses a node, and `refresh` after each new slot map. It drops a node whose
  *   connection has closed, until the next refresh or redirection (failovers, `list` while a primary is down).
  * - A Cluster without a retry strategy ends after `disconnect(true)`, and `connect` starts it again (a dead seed).
+ * - A Cluster stays in the status `disconnecting` until it has no nodes left. A node that is disconnected in a listener
+ *   of `+node` ends without connecting, and is dropped (a redirection during a disconnect).
  * - The result of `natMap` reaches `tls.connect` (a Sentinel that announces an IP address).
  * - `disconnect` ends the socket, and destroys it after `disconnectTimeout`. It also fails the requests that wait for
  *   a reconnect (abandoned requests).

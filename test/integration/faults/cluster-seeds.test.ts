@@ -3,6 +3,7 @@ import { Cluster } from 'ioredis';
 import type { RedisLock } from '../../../src';
 import { assertRejects } from '../../support/assertRejects';
 import { openLock } from '../../support/locks';
+import { recordClients } from '../../support/recordClients';
 import { RedisServer } from '../../support/RedisServer';
 import { TcpProxy } from '../../support/TcpProxy';
 import { waitFor } from '../../support/waitFor';
@@ -11,6 +12,8 @@ const ALL_SLOTS = Array.from({ length: 16_384 }, (_, slot) => slot);
 const CLUSTER = { 'options.topology': 'cluster' };
 /** Its hash slot is not 0, which is the only slot of the seed. */
 const KEY = 'key';
+/** Nothing listens on this port. */
+const CLOSED_PORT = 1;
 
 /** Starts a node that serves these slots. Its Cluster is down whenever it knows of a slot without an owner. */
 async function startNode(slots: readonly number[]): Promise<RedisServer> {
@@ -140,4 +143,52 @@ suite('A Cluster whose only seed has died, while two other nodes answer CLUSTERD
 
         await assertLocksOn(survivor, lock);
     });
+});
+
+suite('A Cluster client that returns to its seeds because no node gives it the slot map', () => {
+    for (const redirection of ['MOVED', 'ASK']) {
+        test(`reconnects although a request gets the reply ${redirection} while it disconnects`, async () => {
+            const [source, target] = await Promise.all([startNode(ALL_SLOTS.slice(1)), startNode([0])]);
+            await source.client.cluster('MEET', target.host, target.port);
+            await Promise.all([waitForState(source, 'ok'), waitForState(target, 'ok')]);
+            const proxy = await TcpProxy.start(source.port);
+            const natMap = { [`${source.host}:${source.port}`]: { host: proxy.host, port: proxy.port } };
+            const original = new Cluster([target.port], { lazyConnect: true, natMap });
+            const clients = recordClients(original);
+            const lock = await openLock({ 'options.command_timeout': 3_600_000 }, original);
+            const client = clients[0] ?? assert.fail();
+            await lock.checkHealth(null);
+
+            // The source redirects a request to the target, and the proxy withholds that reply.
+            const [slot, sourceId, targetId] = await Promise.all([
+                source.client.cluster('KEYSLOT', KEY),
+                source.client.cluster('MYID'),
+                target.client.cluster('MYID'),
+            ]);
+            const finishMigration = async (): Promise<void> => {
+                for (const node of [target, source]) await node.client.cluster('SETSLOT', slot, 'NODE', targetId);
+            };
+            await target.client.cluster('SETSLOT', slot, 'IMPORTING', sourceId);
+            await source.client.cluster('SETSLOT', slot, 'MIGRATING', targetId);
+            if (redirection === 'MOVED') await finishMigration();
+            await source.client.config('RESETSTAT');
+            proxy.partitionAfter(`{${KEY}}:redirected`);
+            let isSettled = false;
+            void Promise.allSettled([lock.tryAcquire(null, `{${KEY}}:redirected`)]).then(() => (isSettled = true));
+            await waitFor(async () => (await source.client.info('errorstats')).includes(`errorstat_${redirection}`));
+            await finishMigration();
+
+            // The client loses the target, and cannot read the slot map, because new connections to the source fail.
+            proxy.partition(({ targetPort }) => targetPort === source.port);
+            proxy.redirect(CLOSED_PORT);
+            const disconnecting = new Promise((resolve) => client.once('disconnecting', resolve));
+            await target.client.client('KILL', 'TYPE', 'NORMAL');
+            await disconnecting;
+            proxy.redirect(source.port);
+            proxy.heal();
+
+            await waitFor(() => isSettled);
+            await assertLocksOn(target, lock);
+        });
+    }
 });
