@@ -18,7 +18,8 @@
  * - `Cluster#delayUntilReady` calls back when a connection attempt has read the slot map, or has failed (opening
  *   while a primary is down).
  * - `Cluster#startupNodes` can be replaced. Each connection attempt reads it before the `connecting` event, and reads
- *   `enableReadyCheck` after that event (a dead seed).
+ *   `enableReadyCheck` after that event. It passes each host name to `options.dnsLookup` before that event, whereas it
+ *   leaves the host names of the slot map to the socket (a dead seed).
  *
  * Methods that we replace, and which ioredis must therefore keep calling:
  *
@@ -39,6 +40,8 @@
  * - A Cluster without a retry strategy ends after `disconnect(true)`, and `connect` starts it again (a dead seed).
  * - A Cluster stays in the status `disconnecting` until it has no nodes left. A node that is disconnected in a listener
  *   of `+node` ends without connecting, and is dropped (a redirection during a disconnect).
+ * - A Cluster emits `node error` with `host:port` when the socket of a node fails, or a node does not deliver the slot
+ *   map. It does not emit that event for a failed ready check (an address that passes to another Cluster).
  * - The result of `natMap` reaches `tls.connect` (a Sentinel that announces an IP address).
  * - `disconnect` ends the socket, and destroys it after `disconnectTimeout`. It also fails the requests that wait for
  *   a reconnect (abandoned requests).

@@ -1,7 +1,10 @@
 import { assert } from 'chai';
 import { Cluster } from 'ioredis';
+import type { Redis } from 'ioredis';
 import type { RedisLock } from '../../../src';
 import { assertRejects } from '../../support/assertRejects';
+import { APPEND, openConnection } from '../../support/connections';
+import { afterTest } from '../../support/hooks';
 import { openLock } from '../../support/locks';
 import { recordClients } from '../../support/recordClients';
 import { RedisServer } from '../../support/RedisServer';
@@ -9,7 +12,9 @@ import { TcpProxy } from '../../support/TcpProxy';
 import { waitFor } from '../../support/waitFor';
 
 const ALL_SLOTS = Array.from({ length: 16_384 }, (_, slot) => slot);
-const CLUSTER = { 'options.topology': 'cluster' };
+/** Keeps a client on a busy machine from forgetting a node whose slot map arrives late. */
+const PATIENT = { 'options.connect_timeout': 120_000 };
+const CLUSTER = { 'options.topology': 'cluster', ...PATIENT };
 /** Its hash slot is not 0, which is the only slot of the seed. */
 const KEY = 'key';
 /** Nothing listens on this port. */
@@ -65,7 +70,7 @@ suite('A Cluster whose only seed has died, while another node answers CLUSTERDOW
 
     test('is found again when the slots of the seed have been reassigned', async () => {
         const seeds = [proxy.port];
-        const lock = await openLock({}, new Cluster(seeds, { lazyConnect: true }));
+        const lock = await openLock(PATIENT, new Cluster(seeds, { lazyConnect: true }));
         await killSeed(lock);
         await waitForFailedAttempts();
 
@@ -111,37 +116,138 @@ suite('A Cluster whose only seed has died, while another node answers CLUSTERDOW
 
         await assertLocksOn(successor, lock);
     });
+
+    /** Opens a lock that knows the survivor by this host, and returns it with the Cluster client that it uses. */
+    async function openRecordedLock(host: string): Promise<[RedisLock, Cluster]> {
+        const natMap = { [`${survivor.host}:${survivor.port}`]: { host, port: survivor.port } };
+        const original = new Cluster([proxy.port], {
+            lazyConnect: true,
+            natMap,
+            dnsLookup: (_hostname, callback) => callback(null, survivor.host),
+        });
+        const clients = recordClients(original);
+        const lock = await openLock(PATIENT, original);
+        return [lock, clients[0] ?? assert.fail()];
+    }
+
+    /** Resolves when the client has had time to try both the seed and the survivor's address, or has connected. */
+    async function waitForRoundOfAttempts(client: Cluster): Promise<void> {
+        let attempts = 0;
+        client.on('connecting', () => (attempts += 1));
+        await waitFor(() => attempts > 2 || client.status === 'ready');
+    }
+
+    for (const host of ['127.0.0.1', 'localhost']) {
+        test(`is not confused with another Cluster that later gets the address of that node on ${host}`, async () => {
+            const [[lock, client], successor] = await Promise.all([openRecordedLock(host), startNode(ALL_SLOTS)]);
+            await killSeed(lock);
+            await survivor.kill();
+            await waitForRoundOfAttempts(client);
+
+            // The server restarts without its data, as the only node of another Cluster.
+            await survivor.restart();
+            await survivor.client.cluster('ADDSLOTS', ...ALL_SLOTS);
+            await waitForState(survivor, 'ok');
+            await waitForRoundOfAttempts(client);
+            proxy.redirect(successor.port);
+
+            await assertLocksOn(successor, lock);
+        });
+    }
+
+    test('is found again although that node has answered with errors in the meantime', async () => {
+        const [lock, client] = await openRecordedLock(survivor.host);
+        await killSeed(lock);
+        await survivor.client.call('ACL', 'SETUSER', 'default', '-cluster');
+        await waitForRoundOfAttempts(client);
+
+        await survivor.client.call('ACL', 'SETUSER', 'default', '+cluster');
+        await survivor.client.cluster('ADDSLOTS', 0);
+
+        await waitFor(() => client.status, 'ready');
+        await assertLocksOn(survivor, lock);
+    });
 });
 
-suite('A Cluster whose only seed has died, while two other nodes answer CLUSTERDOWN', () => {
-    // Each attempt starts from only one of the two nodes, so they must take turns for the client to find the second.
-    test('is found again if only the second of those nodes survives', async () => {
-        const [seed, lost, survivor] = await Promise.all([
+suite('A Cluster whose seeds have died, while two other nodes answer CLUSTERDOWN', () => {
+    let seed: RedisServer;
+    let first: RedisServer;
+    let second: RedisServer;
+    let proxy: TcpProxy;
+    let ids: Map<RedisServer, string>;
+
+    setup(async () => {
+        [seed, first, second] = await Promise.all([
             startNode([0]),
             startNode(ALL_SLOTS.slice(1, 8192)),
             startNode(ALL_SLOTS.slice(8192)),
         ]);
-        for (const { host, port } of [lost, survivor]) await seed.client.cluster('MEET', host, port);
-        await Promise.all([seed, lost, survivor].map((node) => waitForState(node, 'ok')));
-        const deadIds = await Promise.all([seed, lost].map(({ client }) => client.cluster('MYID')));
-        const proxy = await TcpProxy.start(seed.port);
-        const lock = await openLock({ ...proxy.settings, ...CLUSTER });
+        for (const { host, port } of [first, second]) await seed.client.cluster('MEET', host, port);
+        await Promise.all([seed, first, second].map((node) => waitForState(node, 'ok')));
+        ids = new Map();
+        for (const node of [seed, first, second]) ids.set(node, await node.client.cluster('MYID'));
+        proxy = await TcpProxy.start(seed.port);
+    });
 
+    /** Resolves when the client has found no working node, and has returned to the address of the seed. */
+    async function killSeed(request: (key: string) => Promise<unknown>): Promise<void> {
         // The two nodes keep the dead seed in their slot map, so the client prefers it to them once they are down.
         await seed.stop();
-        await Promise.all([lost.client.cluster('DELSLOTS', 1), survivor.client.cluster('DELSLOTS', 8192)]);
-        await Promise.all([waitForState(lost, 'fail'), waitForState(survivor, 'fail')]);
+        await Promise.all([first.client.cluster('DELSLOTS', 1), second.client.cluster('DELSLOTS', 8192)]);
+        await Promise.all([waitForState(first, 'fail'), waitForState(second, 'fail')]);
         const connections = proxy.connectionCount;
         // These keys are on different nodes.
-        await Promise.all(['a', 'b'].map((key) => assertRejects(lock.tryAcquire(null, key), 'CONNECTION_FAILED')));
+        await Promise.all(['a', 'b'].map((key) => assertRejects(request(key), 'CONNECTION_FAILED')));
         await waitFor(() => proxy.connectionCount > connections);
+    }
 
-        await lost.stop();
-        for (const id of deadIds) await survivor.client.cluster('FORGET', id);
+    async function assignAllSlots(survivor: RedisServer): Promise<void> {
+        for (const [node, id] of ids) if (node !== survivor) await survivor.client.cluster('FORGET', id);
         await survivor.client.cluster('FLUSHSLOTS');
         await survivor.client.cluster('ADDSLOTS', ...ALL_SLOTS);
+    }
 
-        await assertLocksOn(survivor, lock);
+    // With one seed, each attempt starts from only one of the two nodes. They must take turns for the client to find
+    // the second.
+    test('is found again if only the second of those nodes survives', async () => {
+        const lock = await openLock({ ...proxy.settings, ...CLUSTER });
+        await killSeed((key) => lock.tryAcquire(null, key));
+
+        await first.stop();
+        await assignAllSlots(second);
+
+        await assertLocksOn(second, lock);
+    });
+
+    // With two seeds, an attempt starts from both nodes.
+    test('is found again if one of those nodes dies during an attempt, while the other has a subscriber', async () => {
+        const otherProxy = await TcpProxy.start(seed.port);
+        const original = new Cluster([proxy.port, otherProxy.port], { lazyConnect: true });
+        const clients = recordClients(original);
+        const { connection } = await openConnection({ ...PATIENT, 'options.command_timeout': 60_000 }, original);
+        const client = clients[0] ?? assert.fail();
+        await killSeed((key) => connection.run(APPEND, [key], ['refused']));
+
+        // An attempt now asks the second node before the first, and a subscriber chooses the first.
+        const { random } = Math;
+        Math.random = () => 0;
+        afterTest(() => (Math.random = random));
+        await new Promise<void>((resolve) => {
+            client.on('+node', function pauseSecond({ options }: Redis) {
+                if (options.port !== second.port) return;
+                client.off('+node', pauseSecond);
+                second.pause();
+                resolve();
+            });
+        });
+        // Subscribing makes the client ask the first node for its state. The reply to PING follows that answer.
+        void connection.subscribe('channel', () => undefined);
+        const node = client.nodes().find(({ options }) => options.port === first.port);
+        await Promise.allSettled([node?.ping()]);
+        await second.stop();
+        await assignAllSlots(first);
+
+        await waitFor(() => client.status, 'ready');
     });
 });
 
