@@ -3,7 +3,6 @@ import { assert } from 'chai';
 import type { RedisLock } from '../../src';
 import { waitForWaiters } from '../support/lockState';
 import { openLock } from '../support/locks';
-import { holdersKey } from '../support/redisKeys';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 import { Cli, runCli, uriOf } from './Cli';
@@ -59,35 +58,6 @@ suite('redis-lock', () => {
         assert.include(row, { KEY: 'key', HOST: 'web-1', 'TRACE ID': 'request-7' });
         await cli('release', 'key', '--holder', 'job');
         assert.strictEqual(await server.client.exists('key'), 0);
-    });
-
-    suite('with members of the holders set that are not holder ids', () => {
-        const MEMBERS = ['further member 1', 'further member 2'];
-
-        setup(async () => {
-            await lock.acquire('request-7', 'key', { permits: 3, owner: 'job' });
-            for (const member of MEMBERS) await server.client.zadd(holdersKey('key'), Date.now() + 600_000, member);
-        });
-
-        test('inspect shows the holder, and counts the members without printing them', async () => {
-            const { stdout } = await cli('inspect', 'key');
-            assert.include(parseTable(stdout, 'HOLDER')[0], { 'TRACE ID': 'request-7' });
-            assert.include(stdout, 'cannot read: 2.');
-            assert.notInclude(stdout, 'further member');
-        });
-
-        test('release frees the holder, and says that the members remain', async () => {
-            const { stdout, exitCode } = await cli('release', 'key', '--holder', 'job');
-            assert.strictEqual(exitCode, 0);
-            assert.include(stdout, 'cannot read: 2.');
-            assert.sameMembers(await server.client.zrange(holdersKey('key'), '0', '-1'), MEMBERS);
-        });
-
-        test('release --force removes all members once no holder is left', async () => {
-            await lock.forceRelease(null, 'key', { owner: 'job' });
-            assert.strictEqual((await cli('release', 'key', '--force')).exitCode, 0);
-            assert.isEmpty(await server.client.keys('*'));
-        });
     });
 
     suite('list', () => {

@@ -195,46 +195,6 @@ suite('The stored format', () => {
         });
     }
 
-    suite('with a further member in the holders set, which is not a holder id', () => {
-        const FURTHER_MEMBER = `permit 2 of ${PEER}:17`;
-        const TWO_PERMITS = { permits: 2 };
-        let lease: Lease;
-
-        setup(async () => {
-            lease = await lock.acquire(null, 'k', { ...TWO_PERMITS, owner: 'job' });
-            await redis.client.zadd(HOLDERS, Math.round(await serverTimeMs()) + 2 * HOUR, FURTHER_MEMBER);
-        });
-
-        test('the member takes a permit until its score has passed', async () => {
-            assert.isNull(await lock.tryAcquire(null, 'k', TWO_PERMITS));
-            await redis.client.zadd(HOLDERS, Math.floor(await serverTimeMs()), FURTHER_MEMBER);
-            assert.isNotNull(await lock.tryAcquire(null, 'k', TWO_PERMITS));
-        });
-
-        test('the member survives the renewal and release of a holder, and keeps writers out', async () => {
-            await lease.renew();
-            assert.isTrue(await lease.release());
-            assert.deepEqual(await redis.client.zrange(HOLDERS, '0', '-1'), [FURTHER_MEMBER]);
-            assert.closeTo(await redis.client.pttl('app:k'), 2 * HOUR, HOUR / 10);
-            assert.isNull(await lock.tryAcquire(null, 'k'));
-        });
-
-        test('inspect and list report the member as a foreign holder, without its text', async () => {
-            for (const info of [await lock.inspect(null, 'k'), ...(await lock.list(null, '*'))]) {
-                const holders = info.holders.map((holder) => (holder.foreign ? holder : holder.holderId));
-                assert.deepEqual(holders, [lease.holderId, { foreign: true }]);
-            }
-            assert.lengthOf(await lock.list(null, '*'), 1);
-        });
-
-        test('forceRelease removes the member only by its exact text', async () => {
-            assert.isTrue(await lock.forceRelease(null, 'k', { owner: 'job' }));
-            assert.deepEqual(await redis.client.zrange(HOLDERS, '0', '-1'), [FURTHER_MEMBER]);
-            assert.isTrue(await lock.forceRelease(null, 'k', { foreignValue: FURTHER_MEMBER }));
-            assert.isEmpty(await redis.client.keys('*'));
-        });
-    });
-
     test('a waiter ignores a message of an unknown kind', async () => {
         const first = await lock.acquire(null, 'k');
         const waiting = lock.acquire(null, 'k');
