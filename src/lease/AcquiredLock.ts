@@ -56,6 +56,7 @@ export type LeaseFactory<Handle extends AttachedLease> = (
 export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, SessionMember, LossListener {
     readonly owner: string | undefined;
     readonly permits: number;
+    readonly weight: number;
     readonly #grant: Grant;
     readonly #createLease: LeaseFactory<Handle>;
     readonly #isElection: boolean;
@@ -73,6 +74,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         const { telemetry } = grant.session;
         this.owner = request.owner;
         this.permits = request.permits;
+        this.weight = request.weight;
         this.#grant = grant;
         this.#createLease = createLease;
         this.#isElection = request.isElection;

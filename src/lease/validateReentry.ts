@@ -3,7 +3,7 @@ import type { AcquireRequest } from '../request/AcquireRequest';
 import type { Grant } from './Grant';
 
 /** The options of the call that acquired a lock, which a nested call must not contradict. */
-export type LockTerms = Pick<AcquireRequest, 'owner' | 'permits'>;
+export type LockTerms = Pick<AcquireRequest, 'owner' | 'permits' | 'weight'>;
 
 /**
  * Checks that a nested call asks for nothing that the enclosing lock cannot give.
@@ -11,7 +11,7 @@ export type LockTerms = Pick<AcquireRequest, 'owner' | 'permits'>;
  * @param grant the grant of the enclosing lock
  * @throws BadRequestException `BAD_ARGUMENT`, naming the argument or option of the nested call
  */
-export function validateReentry(request: AcquireRequest, grant: Grant, { owner, permits }: LockTerms): void {
+export function validateReentry(request: AcquireRequest, grant: Grant, { owner, permits, weight }: LockTerms): void {
     const missingKeys = request.keys.filter((key) => grant.fencingTokenFor(key) === undefined);
     if (missingKeys.length > 0) {
         throw badArgument(
@@ -26,6 +26,11 @@ export function validateReentry(request: AcquireRequest, grant: Grant, { owner, 
             `would upgrade the enclosing lock ${formatKeys(grant.keys)}, which allows more holders. That would deadlock. ` +
                 'Acquire the stricter lock in the outer call.',
         );
+    }
+    // An exclusive lock covers any weight.
+    if (permits > 1 && request.weight > weight) {
+        const text = `exceeds the weight (${weight}) of the enclosing lock ${formatKeys(grant.keys)}. Set it in the outer call.`;
+        throw badArgument('weight', text);
     }
     if (request.minHoldTime > grant.maxRemaining()) {
         throw badArgument('minHoldTime', `outlasts the maxHoldTime of the enclosing lock ${formatKeys(grant.keys)}.`);

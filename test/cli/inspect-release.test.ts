@@ -60,6 +60,22 @@ suite('redis-lock', () => {
         assert.strictEqual(await server.client.exists('key'), 0);
     });
 
+    test('list and inspect have a column for the weights, but only if a caller has one', async () => {
+        await lock.acquire('light', 'key', { permits: 9 });
+        assert.notInclude((await cli('list')).stdout + (await cli('inspect', 'key')).stdout, 'WEIGHT');
+        await lock.acquire('heavy', 'key', { permits: 9, weight: 6 });
+        lock.acquire('waiter', 'key', { permits: 9, weight: 4 }).catch(() => undefined);
+        await waitForWaiters(lock, 'key', 1);
+        const [listed, inspected] = [(await cli('list')).stdout, (await cli('inspect', 'key')).stdout];
+        for (const rows of [parseTable(listed, 'KEY'), parseTable(inspected, 'HOLDER')]) {
+            assert.sameMembers(
+                rows.map((row) => `${row['TRACE ID']} ${row['WEIGHT']}`),
+                ['light 1', 'heavy 6'],
+            );
+        }
+        assert.include(parseTable(inspected, 'WAITER')[0], { MODE: 'semaphore', WEIGHT: '4' });
+    });
+
     suite('list', () => {
         test('shows who holds a key, for how long and for which request', async () => {
             await server.client.set('order:1', holderIdOf('web-1', 'request-7'), 'PX', 600_000);

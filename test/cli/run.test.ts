@@ -100,6 +100,13 @@ suite('redis-lock run', () => {
         assert.strictEqual(await run(...args, '--', 'true').exited, 75);
     });
 
+    test('--weight takes several permits', async () => {
+        const args = ['gpu', '--permits', '5', '--try', '--weight'];
+        await startScript('cat', ...args, '3');
+        assert.strictEqual(await run(...args, '3', '--', 'true').exited, 75);
+        assert.strictEqual(await run(...args, '2', '--', 'true').exited, 0);
+    });
+
     test('terminates the command and exits with 76 when the lock is lost', async () => {
         const script = 'trap "echo terminated; exit 3" TERM; echo trapping; while :; do sleep 0.1; done';
         const cli = await startScript(script, 'lost', ...SHORT_TTL);

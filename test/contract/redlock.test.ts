@@ -445,9 +445,12 @@ suite('Redlock', () => {
             assert.isTrue(await lease.release());
         });
 
-        test('a semaphore', async () => {
-            const call = (await open()).acquire(null, 'key', { permits: 3 });
-            assert.match((await assertRejects(call, 'BAD_ARGUMENT')).message, /redlock/i);
+        test('a semaphore, even if the call takes all permits', async () => {
+            const lock = await open();
+            for (const options of [{ permits: 3 }, { permits: 3, weight: 3 }]) {
+                const call = lock.acquire(null, 'key', options);
+                assert.match((await assertRejects(call, 'BAD_ARGUMENT')).message, /redlock/i);
+            }
         });
     });
 

@@ -21,7 +21,7 @@ export async function enqueuePassiveWaiter(
     clientId: string,
     permits: number,
 ): Promise<PassiveWaiter> {
-    const attributes = { clientId, permits, isLivenessDetectable: false, isResumed: false };
+    const attributes = { clientId, permits, weight: 1, isLivenessDetectable: false, isResumed: false };
     const holderId = createHolderId({ ...attributes, traceId: undefined, owner: undefined }, Date.now());
     const keys = scriptKeysFor(key);
     const request = (ticket: number): Promise<unknown> =>

@@ -1,6 +1,6 @@
 import type { LockInfo, RedisLock } from '../../index';
 import { ExitCode } from '../exitCodes';
-import { formatAge, formatHost, formatTraceId, shortIdOf } from '../format';
+import { formatAge, formatHost, formatTraceId, hasWeights, shortIdOf } from '../format';
 import { formatLabeledTable, print, printJson } from '../output';
 
 const FOREIGN_LOCKS_NOTE =
@@ -16,6 +16,7 @@ export async function list(lock: RedisLock, pattern: string, options: { readonly
 }
 
 function formatLocks(locks: readonly LockInfo[]): string {
+    const showsWeight = locks.some(({ holders }) => hasWeights(holders.filter((holder) => !holder.foreign)));
     const rows = locks.flatMap(({ key, holders, waiters }) =>
         holders
             .filter((holder) => !holder.foreign)
@@ -24,9 +25,11 @@ function formatLocks(locks: readonly LockInfo[]): string {
                 String(waiters),
                 formatAge(holder.acquiredAt),
                 shortIdOf(holder),
+                ...(showsWeight ? [String(holder.weight)] : []),
                 formatHost(holder),
                 formatTraceId(holder),
             ]),
     );
-    return formatLabeledTable([['KEY', 'WAITERS', 'HELD', 'HOLDER', 'HOST', 'TRACE ID'], ...rows]);
+    const headers = ['KEY', 'WAITERS', 'HELD', 'HOLDER', ...(showsWeight ? ['WEIGHT'] : []), 'HOST', 'TRACE ID'];
+    return formatLabeledTable([headers, ...rows]);
 }

@@ -61,6 +61,19 @@ suite('Application data in the same database', () => {
         assert.isEmpty(await lock.list(null, '*'));
     });
 
+    for (const suffix of ['+', '+0', '+2x', '+2\n', '-cache']) {
+        test(`the value of a semaphore followed by ${JSON.stringify(suffix)} is not taken for a lock`, async () => {
+            const value = `__redis-lock__:shared${suffix}`;
+            await redis.client.set('key', value, 'PX', 600_000);
+            await redis.client.config('RESETSTAT');
+            assert.isEmpty(await lock.list(null, '*'));
+            assert.notInclude(await redis.client.info('commandstats'), 'cmdstat_eval');
+            assert.deepEqual((await lock.inspect(null, 'key')).holders, [{ foreign: true }]);
+            assert.isNull(await lock.tryAcquire(null, 'key', { permits: 9, weight: 2 }));
+            assert.strictEqual(await redis.client.get('key'), value);
+        });
+    }
+
     suite('a string with a TTL', () => {
         setup(() => redis.client.set('session:42', SESSION, 'PX', 600_000));
 

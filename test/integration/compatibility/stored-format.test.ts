@@ -105,6 +105,21 @@ suite('The stored format', () => {
             });
         }
 
+        test('a weight is the first attribute, and the lock key has the total beyond one permit per holder', async () => {
+            const leases: Lease[] = [];
+            for (const weight of [1, 3, 6]) leases.push(await lock.acquire(null, 'k', { permits: 24, weight }));
+            const holderIds = leases.map(({ holderId }) => holderId);
+            assert.deepEqual(
+                holderIds.map((holderId) => /:\d+~?(\+.*);at=\d{13}$/.exec(holderId)?.[1]),
+                ['+24', '+24;weight=3', '+24;weight=6'],
+            );
+            assert.sameMembers(await redis.client.keys('*'), ['app:k', HOLDERS]);
+            assert.sameMembers(await redis.client.zrange(HOLDERS, '0', '-1'), holderIds);
+            assert.strictEqual(await redis.client.get('app:k'), '__redis-lock__:shared+7');
+            for (const lease of leases.slice(1)) await lease.release();
+            assert.strictEqual(await redis.client.get('app:k'), '__redis-lock__:shared');
+        });
+
         test('the hash tag of a key is not repeated', async () => {
             await lock.acquire(null, '{a}k', { mode: 'shared' });
             assert.sameMembers(await redis.client.keys('*'), ['app:{a}k', 'app:{a}k:__redis-lock__:holders']);
@@ -163,6 +178,17 @@ suite('The stored format', () => {
                 await redis.client.zadd(HOLDERS, Math.round(await serverTimeMs()) + HOUR, peerId('+2'));
                 assert.isNotNull(await lock.tryAcquire(null, 'k', { permits: 2 }));
                 assert.isNull(await lock.tryAcquire(null, 'k', { permits: 2 }));
+            });
+
+            test('a holder with a weight uses up that many permits, until it is released', async () => {
+                await redis.client.set('app:k', '__redis-lock__:shared+2', 'PX', HOUR);
+                await redis.client.zadd(HOLDERS, Math.round(await serverTimeMs()) + HOUR, peerId('+4;weight=3'));
+                const [info] = await lock.list(null, '*');
+                assert.include(info?.holders[0], { mode: 'semaphore', weight: 3 });
+                assert.isNotNull(await lock.tryAcquire(null, 'k', { permits: 4 }));
+                assert.isNull(await lock.tryAcquire(null, 'k', { permits: 4 }));
+                assert.isTrue(await lock.forceRelease(null, 'k', { owner: 'job' }));
+                assert.strictEqual(await redis.client.get('app:k'), '__redis-lock__:shared');
             });
 
             test('a waiter gets a reservation, with a negative score, and its holder id as a notification', async () => {

@@ -92,6 +92,7 @@ suite('A restart with options.grace_period', () => {
         'an exclusive lock': {},
         'a shared lock': { mode: 'shared' },
         'a permit': { permits: 2 },
+        'several permits': { permits: 3, weight: 2 },
     };
     for (const [kind, options] of Object.entries(KINDS)) {
         test(`a renewing holder reclaims ${kind}`, async () => {
@@ -101,6 +102,18 @@ suite('A restart with options.grace_period', () => {
             assert.isTrue(await lease.release());
         });
     }
+
+    test('a renewing holder reclaims its whole weight, and adds it to the total that the snapshot has', async () => {
+        const { holderId } = await lock.acquire(null, 'other', { permits: 9, weight: 3, autoRenew: false });
+        const lease = await lock.acquire(null, 'key', { permits: 9, weight: 6 });
+        const { client } = await restart(async (server) => {
+            await server.client.set('key', '__redis-lock__:shared+2', 'PX', HOUR);
+            await server.client.zadd(holdersKey('key'), Date.now() + HOUR, holderId);
+        });
+        await waitFor(() => client.get('key'), '__redis-lock__:shared+7');
+        assert.isTrue(await lease.release());
+        assert.strictEqual(await client.get('key'), '__redis-lock__:shared+2');
+    });
 
     test('a reclaimed permit revives no holder of a set that the snapshot has without its lock key', async () => {
         const { holderId: formerHolderId } = await lock.acquire(null, 'other', { permits: 2, autoRenew: false });

@@ -191,6 +191,9 @@ suite('Reentrancy', () => {
         const conflicts: readonly [string, outer: AcquireOptions, keys: string[], AcquireOptions, RegExp][] = [
             ['an upgrade from a permit to an exclusive lock', { permits: 2 }, ['key'], {}, /upgrade/i],
             ['an upgrade from a shared lock to a permit', SHARED, ['key'], { permits: 2 }, /upgrade/i],
+            ['an upgrade from all permits to an exclusive lock', { permits: 2, weight: 2 }, ['key'], {}, /upgrade/i],
+            ['a higher weight', { permits: 5, weight: 2 }, ['key'], { permits: 5, weight: 3 }, /^weight .*\(2\)/],
+            ['a weight inside a call without one', { permits: 5 }, ['key'], { permits: 5, weight: 2 }, /^weight /],
             ['keys that only partly overlap the lease', {}, ['key', 'extra'], {}, /extra|overlap|some/],
             ['a different owner', { owner: 'job-1' }, ['key'], { owner: 'job-2' }, /owner/],
         ];
