@@ -4,7 +4,7 @@ import { SWEEP_INTERVAL_MS } from '../../src/store/redis/scripts';
 import { isSuccess, refusalOf } from './postconditions';
 import { createIdentity, OWNER } from './requests';
 import type { Request } from './requests';
-import { describeMix, EXCLUSIVE } from './scenarios';
+import { describeMix } from './scenarios';
 import type { Feature, Mix } from './scenarios';
 import { GRACE_PERIOD_MS } from './Server';
 import type { Outcome, Server } from './Server';
@@ -74,15 +74,15 @@ export class Model {
                 const verb = ticket === NEW_TICKET ? 'queues' : 'queues with priority';
                 steps.push(...this.#acquire(joined, caller, verb, ticket));
             }
-            if (this.#features.has('resume') && caller.identity.permits === EXCLUSIVE) {
+            if (this.#features.has('resume') && caller.identity.permits === 1) {
                 for (const [resumes, previous] of world.callers.entries()) {
-                    if (previous.identity.permits !== EXCLUSIVE || previous.resumes >= 0) continue;
+                    if (previous.identity.permits !== 1 || previous.resumes >= 0) continue;
                     const resumer = { ...caller, resumes };
                     steps.push(...this.#resume({ ...world, callers: [...world.callers, resumer] }, resumer));
                 }
             }
-            const { permits, client } = caller.identity;
-            const details = `(${describeMix([permits])}, client ${client}, TTL ${caller.ttl} ms)`;
+            const { identity, ttl } = caller;
+            const details = `(${describeMix([identity])}, client ${identity.client}, TTL ${ttl} ms)`;
             for (const step of steps) yield { ...step, description: `${step.description} ${details}` };
         }
     }
@@ -90,7 +90,12 @@ export class Model {
     *#newcomers({ callers, redis }: World): Generator<Caller> {
         if (callers.length === this.#mix.length) return;
         const modes = [...this.#mix];
-        for (const { identity } of callers) modes.splice(modes.indexOf(identity.permits), 1);
+        for (const { identity } of callers) {
+            const index = modes.findIndex(
+                ({ permits, weight }) => permits === identity.permits && weight === identity.weight,
+            );
+            modes.splice(index, 1);
+        }
         const name = 'ABCD'.charAt(callers.length);
         const isLivenessDetectable = !this.#features.has('undetectable liveness');
         const clients = new Set([isLivenessDetectable ? name.toLowerCase() : name]);
@@ -99,9 +104,9 @@ export class Model {
         }
         const ttls = [this.#features.has('sweeps') ? LONG_TTL_MS : TTL_MS];
         if (this.#features.has('short TTLs')) ttls.push(SHORT_TTL_MS);
-        for (const permits of new Set(modes)) {
+        for (const mode of new Set(modes)) {
             for (const client of clients) {
-                const identity = createIdentity(callers.length, { client, permits, isLivenessDetectable });
+                const identity = createIdentity(callers.length, { ...mode, client, isLivenessDetectable });
                 for (const ttl of ttls) yield becomes({ name, identity, ttl, resumes: -1 }, 'trying');
             }
         }
@@ -196,7 +201,7 @@ export class Model {
     #renew(world: World, caller: Caller, verb = 'renews'): Step {
         const { identity, ttl } = caller;
         const { holderId, permits } = identity;
-        const hasAllKeys = permits !== EXCLUSIVE || this.#features.has('Redlock node');
+        const hasAllKeys = permits !== 1 || this.#features.has('Redlock node');
         let outcome = this.#run(world, { script: 'RENEW', holderId, ttl, hasAllKeys });
         const validFor = isSuccess(outcome.reply) && caller.validFor > 0 ? ttl : 0;
         if (!hasAllKeys && caller.ticket !== undefined && outcome.violation === undefined) {

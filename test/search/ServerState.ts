@@ -1,6 +1,8 @@
+import { weightOf } from '../../src/store/holderId';
 import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { SHARED_VALUE, SWEEP_INTERVAL_MS } from '../../src/store/redis/scripts';
 import type { Snapshot } from '../simulation/FakeRedis';
+import type { Mode } from './scenarios';
 
 /** The clock stands still, and time passes by moving every deadline closer. So equal situations have equal data. */
 export const NOW_MS = 1_000_000;
@@ -35,7 +37,10 @@ export class ServerState {
     /** Tells this state from all others. */
     readonly id: number;
     readonly data: ServerData;
+    /** The value of the lock key, without the total of extra permits. */
     readonly lockValue: string | undefined;
+    /** The total that the lock key stores, or 0. */
+    readonly extraPermits: number;
     /** For how long each holder has its lease, reservation or retention. All values are positive. */
     readonly holders: ReadonlyMap<string, number>;
     /** The queue without the reservations, in order. */
@@ -45,7 +50,10 @@ export class ServerState {
     constructor(id: number, data: ServerData) {
         this.id = id;
         this.data = data;
-        this.lockValue = this.#string(LOCK_KEY);
+        const value = this.#string(LOCK_KEY);
+        const total = value?.startsWith(`${SHARED_VALUE}+`) ? value.slice(SHARED_VALUE.length + 1) : undefined;
+        this.lockValue = total === undefined ? value : SHARED_VALUE;
+        this.extraPermits = Number(total ?? 0);
         const expiries: [string, number][] =
             this.lockValue === SHARED_VALUE
                 ? [...this.members(HOLDERS_KEY)].map(([holderId, expiry]) => [holderId, expiry - NOW_MS])
@@ -94,15 +102,18 @@ export class ServerState {
     }
 
     /**
-     * When the lock admits another caller with this many permits, if nobody renews or releases it. Negative if it does
+     * When the lock admits another caller of this mode, if nobody renews or releases it. Negative if it does
      * so now, and 0 during the last millisecond of the lock key.
      *
      * @param expires whether to count on the expiry of a holder
      */
-    timeUntilFree(permits: number, expires: (holderId: string) => boolean = () => true): number {
-        const ends = [...this.holders].map(([holderId, remaining]) => (expires(holderId) ? remaining : Infinity));
+    timeUntilFree({ permits, weight }: Mode, expires: (holderId: string) => boolean = () => true): number {
+        // One entry for each permit in use.
+        const ends = [...this.holders].flatMap(([holderId, remaining]) =>
+            Array<number>(weightOf(holderId)).fill(expires(holderId) ? remaining : Infinity),
+        );
         if (ends.length === 0) return this.ttlOf(LOCK_KEY);
-        return ends.sort((a, b) => b - a)[this.lockValue === SHARED_VALUE ? permits - 1 : 0] ?? -1;
+        return ends.sort((a, b) => b - a)[this.lockValue === SHARED_VALUE ? permits - weight : 0] ?? -1;
     }
 
     #string(key: string): string | undefined {

@@ -6,9 +6,11 @@ import type { Caller, World } from './World';
 /** What must hold in every state, by statement. These compare Redis with what the callers know. */
 export const INVARIANTS = {
     'no more leases are valid than their limits allow': ({ callers }) => {
-        const limits = callers.filter(hasValidLease).map(({ identity }) => identity.permits);
+        const holders = callers.filter(hasValidLease).map(({ identity }) => identity);
+        const limits = holders.map(({ permits }) => permits);
+        const permitsInUse = holders.reduce((sum, { weight }) => sum + weight, 0);
         // Each caller enforces only its own limit, so among unequal semaphores the most generous one counts.
-        return limits.length <= (limits.includes(1) ? 1 : Math.max(0, ...limits));
+        return permitsInUse <= (limits.includes(1) ? 1 : Math.max(0, ...limits));
     },
 
     'Redis keeps every valid lease until its deadline': ({ callers, redis }) =>
@@ -41,7 +43,7 @@ export const INVARIANTS = {
         // The owner of a reservation is awake, and admits the next waiter when it claims it or gives up.
         if ([...redis.holders.keys()].some((holderId) => redis.hasReservation(holderId))) return true;
         const isRetained = (holderId: string): boolean => callerOf(holderId)?.status === 'left';
-        return first.sleepsFor <= Math.max(redis.timeUntilFree(first.identity.permits, isRetained), 0) + 1;
+        return first.sleepsFor <= Math.max(redis.timeUntilFree(first.identity, isRetained), 0) + 1;
     },
 } satisfies Record<string, (world: World) => boolean>;
 

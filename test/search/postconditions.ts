@@ -59,8 +59,15 @@ export const POSTCONDITIONS = {
             if (permits === 1) return run.after.lockValue === holderId;
             // One script can admit several waiters in turn.
             const later = newHolders(run).filter((other) => !isAhead(run, other, holderId) && other !== holderId);
-            return run.after.lockValue === SHARED_VALUE && run.after.holders.size - later.length <= permits;
+            const permitsInUse = totalWeight(run.after.holders.keys()) - totalWeight(later);
+            return run.after.lockValue === SHARED_VALUE && permitsInUse <= permits;
         }),
+
+    'the total in the lock key equals the extra permits of the members': ({ after }) => {
+        const members = after.members(HOLDERS_KEY);
+        if (after.lockValue !== SHARED_VALUE || (members.size === 0 && after.ttlOf(LOCK_KEY) === 0)) return true;
+        return after.extraPermits === totalWeight(members.keys()) - members.size;
+    },
 
     'no waiter is overtaken': (run) =>
         run.request.script === 'TRANSFER' ||
@@ -174,7 +181,7 @@ export const POSTCONDITIONS = {
 
     'ACQUIRE tells a refused caller to return no later than the lock expires for it': of('ACQUIRE', (run) => {
         const [, , , expiresIn = -1] = refusalOf(run.reply) ?? [];
-        const timeUntilFree = run.after.timeUntilFree(identityOf(run.request.holderId).permits);
+        const timeUntilFree = run.after.timeUntilFree(identityOf(run.request.holderId));
         return timeUntilFree < 0 || expiresIn <= timeUntilFree;
     }),
 
@@ -310,6 +317,10 @@ function newHolders({ before, after }: Run): string[] {
     return [...after.holders.keys()].filter((holderId) => !before.holders.has(holderId));
 }
 
+function totalWeight(holderIds: Iterable<string>): number {
+    return [...holderIds].reduce((sum, holderId) => sum + identityOf(holderId).weight, 0);
+}
+
 function otherWaiters({ before, request }: Run): string[] {
     return before.waiters.filter((waiter) => waiter !== request.holderId);
 }
@@ -326,7 +337,7 @@ function isAhead(run: Run, holderId: string, other: string): boolean {
 }
 
 function isGrantable(state: ServerState, holderId: string): boolean {
-    return state.timeUntilFree(identityOf(holderId).permits) < 0;
+    return state.timeUntilFree(identityOf(holderId)) < 0;
 }
 
 function mayReclaim(state: ServerState, holderId: string): boolean {

@@ -1,13 +1,12 @@
+import type { Mode } from './scenarios';
 import { ACQUIRED_KEY, KEYS, LOCK_KEY } from './ServerState';
 import type { Nonce } from './ServerState';
 
 /** A holder id, and what it encodes. */
-export interface Identity {
+export interface Identity extends Mode {
     readonly holderId: string;
     /** One letter. */
     readonly client: string;
-    /** 1 if the lock is exclusive, Infinity if it is shared. */
-    readonly permits: number;
     readonly isLivenessDetectable: boolean;
 }
 
@@ -42,9 +41,10 @@ const identities = new Map<string, Identity>();
 
 /** The id is as short as the scripts allow, because long strings slow the interpreter down. */
 export function createIdentity(sequence: number, attributes: Omit<Identity, 'holderId'>): Identity {
-    const { client, permits, isLivenessDetectable } = attributes;
+    const { client, permits, weight, isLivenessDetectable } = attributes;
     const mode = permits === 1 ? '' : `+${permits === Infinity ? 0 : permits}`;
-    const holderId = `${client}:1:1:${sequence}${isLivenessDetectable ? '' : '~'}${mode};;owner=${OWNER}`;
+    const weighted = weight === 1 ? '' : `;weight=${weight}`;
+    const holderId = `${client}:1:1:${sequence}${isLivenessDetectable ? '' : '~'}${mode}${weighted};;owner=${OWNER}`;
     const identity = identities.get(holderId) ?? { holderId, ...attributes };
     identities.set(holderId, identity);
     return identity;

@@ -8,17 +8,18 @@
  * long. A negative number shortens them. With a mutant (see mutants.ts), it prints the schedule that exposes that one.
  */
 import { MUTANT_DEPTH, MUTANTS } from './mutants';
-import { describeMix, MIXES, SCENARIOS } from './scenarios';
+import { describeMix, GROUPS } from './scenarios';
 import { describeViolation, Search } from './Search';
 
 /** @returns the report of a violation, if any */
 function searchAll(extraSteps: number): string | undefined {
     let total = 0;
-    for (const mix of MIXES) {
+    const searches = GROUPS.flatMap(({ mixes, scenarios }) => mixes.map((mix) => ({ mix, scenarios })));
+    for (const { mix, scenarios } of searches) {
         console.log(describeMix(mix));
         const search = new Search();
         let subtotal = 0;
-        for (const { features, depth } of SCENARIOS) {
+        for (const { features, depth } of scenarios) {
             const { states, isComplete, violation } = search.run(mix, features, depth + extraSteps);
             if (violation !== undefined) return describeViolation(violation, mix, features);
             const extent = isComplete ? 'any length' : `${depth + extraSteps} steps`;

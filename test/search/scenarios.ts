@@ -1,5 +1,12 @@
-/** The modes of the callers, by their permits. They can arrive in any order. */
-export type Mix = readonly number[];
+/** What a caller asks for. */
+export interface Mode {
+    /** 1 if the lock is exclusive, Infinity if it is shared. */
+    readonly permits: number;
+    readonly weight: number;
+}
+
+/** The modes of the callers. They can arrive in any order. */
+export type Mix = readonly Mode[];
 
 /** What can happen besides tries, polls, handoffs, renewals, releases, giving up and the passing of time. */
 export type Feature =
@@ -39,18 +46,23 @@ export interface Scenario {
     readonly depth: number;
 }
 
-export const [EXCLUSIVE, SEMAPHORE, SHARED] = [1, 2, Infinity];
+export const EXCLUSIVE: Mode = { permits: 1, weight: 1 };
+export const SEMAPHORE: Mode = { permits: 2, weight: 1 };
+export const SHARED: Mode = { permits: Infinity, weight: 1 };
+export const ONE_OF_FOUR: Mode = { permits: 4, weight: 1 };
+export const TWO_OF_FOUR: Mode = { permits: 4, weight: 2 };
+export const THREE_OF_FOUR: Mode = { permits: 4, weight: 3 };
 
 const MODES = [EXCLUSIVE, SEMAPHORE, SHARED];
 
 /** Every combination of three modes. */
-export const MIXES: readonly Mix[] = MODES.flatMap((first, index) =>
+const MIXES: readonly Mix[] = MODES.flatMap((first, index) =>
     MODES.slice(index).flatMap((second) =>
-        MODES.filter((third) => third >= second).map((third) => [first, second, third]),
+        MODES.filter((third) => third.permits >= second.permits).map((third) => [first, second, third]),
     ),
 );
 
-export const SCENARIOS: readonly Scenario[] = [
+const SCENARIOS: readonly Scenario[] = [
     { features: [], shortDepth: 6, depth: Infinity },
     { features: ['crashes', 'shared clients'], shortDepth: 4, depth: Infinity },
     { features: ['crashes', 'undetectable liveness'], shortDepth: 4, depth: Infinity },
@@ -81,10 +93,36 @@ export const SCENARIOS: readonly Scenario[] = [
     },
 ];
 
+/**
+ * In the first mix, a heavy waiter can hold up a light one that would fit. In the second, two holders add to the total
+ * of extra permits, and the key changes between a semaphore and an exclusive lock.
+ */
+const WEIGHTED_MIXES: readonly Mix[] = [
+    [ONE_OF_FOUR, TWO_OF_FOUR, THREE_OF_FOUR],
+    [EXCLUSIVE, TWO_OF_FOUR, TWO_OF_FOUR],
+];
+
+/** Only the features that add or remove holders in a way of their own, so that the search stays short. */
+const WEIGHTED_SCENARIOS: readonly Scenario[] = [
+    { features: ['operator'], shortDepth: 4, depth: Infinity },
+    { features: ['crashes'], shortDepth: 4, depth: 8 },
+    { features: ['last millisecond'], shortDepth: 3, depth: 6 },
+    { features: ['repeated requests'], shortDepth: 3, depth: 5 },
+    { features: ['restart'], shortDepth: 3, depth: 7 },
+    { features: ['deleted lock key'], shortDepth: 3, depth: 7 },
+];
+
+/** The search runs each scenario of a group with each of the group's mixes. */
+export const GROUPS = [
+    { name: 'without weights', mixes: MIXES, scenarios: SCENARIOS },
+    { name: 'with weights', mixes: WEIGHTED_MIXES, scenarios: WEIGHTED_SCENARIOS },
+] as const;
+
 export function describeMix(mix: Mix): string {
-    const names = new Map([
-        [EXCLUSIVE, 'exclusive'],
-        [SHARED, 'shared'],
-    ]);
-    return mix.map((permits) => names.get(permits) ?? 'semaphore').join(', ');
+    return mix.map(describeMode).join(', ');
+}
+
+function describeMode({ permits, weight }: Mode): string {
+    if (permits === 1) return 'exclusive';
+    return permits === Infinity ? 'shared' : `${weight} of ${permits} permits`;
 }

@@ -2,7 +2,7 @@ import { assert } from 'chai';
 import { INVARIANTS } from './invariants';
 import { MUTANT_DEPTH, MUTANTS } from './mutants';
 import { POSTCONDITIONS } from './postconditions';
-import { MIXES, SCENARIOS } from './scenarios';
+import { GROUPS } from './scenarios';
 import type { Feature, Mix } from './scenarios';
 import { describeViolation, Search } from './Search';
 
@@ -17,10 +17,12 @@ suite('Exhaustive search of the scripts', () => {
         if (violation !== undefined) assert.fail(describeViolation(violation, mix, features));
     }
 
-    for (const { features, shortDepth } of SCENARIOS) {
-        test(`finds no violation in ${shortDepth} steps with ${features.join(', ') || 'no faults'}`, () => {
-            for (const mix of MIXES) assertNoViolation(mix, features, shortDepth);
-        });
+    for (const { name, mixes, scenarios } of GROUPS) {
+        for (const { features, shortDepth } of scenarios) {
+            test(`finds no violation in ${shortDepth} steps with ${features.join(', ') || 'no faults'}, ${name}`, () => {
+                for (const mix of mixes) assertNoViolation(mix, features, shortDepth);
+            });
+        }
     }
 
     for (const [name, mutant] of Object.entries(MUTANTS)) {
