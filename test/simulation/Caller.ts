@@ -36,7 +36,7 @@ interface Request {
     /** A trace id that tells the call's holder ids from all others, or an enclosing lease. */
     readonly context: LockContext;
     readonly keys: string | readonly string[];
-    /** How many holders the lock admits. */
+    /** How many permits the lock has. */
     readonly limit: number;
     readonly requestedAt: number;
     readonly options: AcquireOptions;
@@ -205,7 +205,7 @@ export class Caller {
     }
 
     #randomRequest(limit: number): Request {
-        const { faultLevel, random, time, workload } = this.#simulator;
+        const { faultLevel, hasWeights, random, time, workload } = this.#simulator;
         const controller = new AbortController();
         if (random.chance(0.1)) time.after(random.between(0, 2000), () => controller.abort());
         const ttl = random.pick(TTLS_MS);
@@ -218,6 +218,7 @@ export class Caller {
             minHoldTime: random.chance(0.2) ? random.between(1, 1000) : 0,
             owner: random.pick([undefined, 'owner']),
             signal: controller.signal,
+            weight: hasWeights ? random.between(1, limit) : undefined,
         };
         const keys = random.chance(MULTI_KEY_SHARE[workload]) ? KEYS : random.pick(KEYS);
         return this.#request(keys, limit, options);
@@ -263,8 +264,8 @@ export class Caller {
         }
     }
 
-    #beginWait({ context, keys, limit }: Request): () => void {
-        return this.#checker.progress.beginWait([keys].flat(), limit, traceIdOf(context));
+    #beginWait({ context, keys, limit, options: { weight = 1 } }: Request): () => void {
+        return this.#checker.progress.beginWait([keys].flat(), limit, weight, traceIdOf(context));
     }
 
     #waitFor<T>(request: Request, acquiring: Promise<T>): Promise<T> {
@@ -302,9 +303,9 @@ export class Caller {
         const { random, time } = this.#simulator;
         const {
             limit,
-            options: { owner, renewDeadline, signal, ttl },
+            options: { owner, renewDeadline, signal, ttl, weight },
         } = request;
-        const options = { ...limitOptions(limit), owner, renewDeadline, signal, ttl };
+        const options = { ...limitOptions(limit), owner, renewDeadline, signal, ttl, weight };
         let { requestedAt } = request;
         let endWait = this.#beginWait(request);
         let hasLeft = false;
@@ -474,7 +475,7 @@ export class Caller {
 
     #beginSection(lease: Lease, { limit, options, requestedAt }: Request): Section {
         const { hasHeartbeats, random } = this.#simulator;
-        const { autoRenew = true, minHoldTime = 0, owner, renewDeadline } = options;
+        const { autoRenew = true, minHoldTime = 0, owner, renewDeadline, weight = 1 } = options;
         // Whatever the kind of lock, these meet its holder at work, its release, or the holders that follow.
         if (hasHeartbeats && owner !== undefined) {
             for (const delayMs of [0, random.between(0, 400)]) this.#sendHeartbeat(lease.key, owner, delayMs);
@@ -482,7 +483,7 @@ export class Caller {
         this.#checker.reports.watch(lease, minHoldTime);
         const handles: Section['handles'] = [lease];
         const isHeld = (): boolean => handles.some((handle) => handle.isHeld());
-        const grant = { limit, requestedAt, minHoldTime, isHeld, lease, autoRenew, renewDeadline };
+        const grant = { limit, weight, requestedAt, minHoldTime, isHeld, lease, autoRenew, renewDeadline };
         const finishers = lease.keys.map((key) =>
             this.#checker.recordGrant({ ...grant, key, fencingToken: lease.fencingTokenFor(key) }),
         );

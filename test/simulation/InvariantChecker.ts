@@ -13,8 +13,10 @@ import type { Machine } from './VirtualTime';
 /** A grant of one key, as its holder sees it. */
 interface Grant {
     readonly key: string;
-    /** How many concurrent holders this holder accepts, including itself. */
+    /** How many permits this holder accepts to be in use at once, including its own. */
     readonly limit: number;
+    /** How many permits it takes. The default is 1. */
+    readonly weight?: number;
     readonly requestedAt: number;
     /** The server time of the grant, in microseconds. The `ILock` methods do not expose it. */
     readonly fencingToken?: number;
@@ -142,7 +144,7 @@ export class InvariantChecker {
         };
     }
 
-    /** Checks that no key currently has more holders than any of them accepts. */
+    /** Checks that no key currently has more holders, or more permits in use, than any of its holders accepts. */
     checkMutualExclusion(): void {
         const activeHolds = this.#holds.filter(
             (hold) =>
@@ -152,8 +154,12 @@ export class InvariantChecker {
                 this.#simulator.time.runOn(hold.machine, hold.isHeld),
         );
         for (const { key, limit } of activeHolds) {
-            const count = activeHolds.filter((hold) => hold.key === key).length;
+            const holds = activeHolds.filter((hold) => hold.key === key);
+            const count = holds.length;
             if (count > limit) this.reportViolation(`lock ${key} has ${count} holders, but its limit is ${limit}`);
+            const permitsInUse = holds.reduce((sum, { weight = 1 }) => sum + weight, 0);
+            if (permitsInUse > limit)
+                this.reportViolation(`the holders of lock ${key} take ${permitsInUse} of its ${limit} permits`);
         }
     }
 

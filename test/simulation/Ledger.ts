@@ -1,6 +1,6 @@
 import { parseHolderId } from '../../src/store/holderId';
 import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
-import { SHARED_VALUE } from '../../src/store/redis/scripts';
+import { isSharedValue } from '../../src/store/redis/scripts';
 import type { FakeServer, ScriptCall, ServerObserver } from './FakeServer';
 import { MAX_CLOCK_DRIFT } from './Simulator';
 import type { Machine, VirtualTime } from './VirtualTime';
@@ -225,7 +225,7 @@ export class Ledger implements ServerObserver {
         if (typeof value !== 'string') return expiries;
         // A key still exists during the millisecond in which its TTL is 0.
         const keyExpiry = Math.floor(this.#time.now) + Number(redis.call('pttl', key)) + 1;
-        if (value !== SHARED_VALUE) return expiries.set(value, keyExpiry);
+        if (!isSharedValue(value)) return expiries.set(value, keyExpiry);
         const [, , holdersKey] = scriptKeysFor(key);
         for (const holderId of redis.call('zrange', holdersKey, '0', '-1') as string[]) {
             const expiry = Number(redis.call('zscore', holdersKey, holderId)) - machine.clockSkewMs + 1;

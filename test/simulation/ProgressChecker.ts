@@ -12,8 +12,10 @@ import type { Machine } from './VirtualTime';
 interface Wait {
     readonly machine: Machine | null;
     readonly keys: readonly string[];
-    /** How many holders the lock admits. */
+    /** How many permits the lock has. */
     readonly limit: number;
+    /** How many of them the call takes. */
+    readonly weight: number;
     /** It is part of each holder id of the call. */
     readonly traceId: string | undefined;
     readonly startedAt: number;
@@ -24,6 +26,7 @@ interface Wait {
 /** A critical section on one key, until the end of its `minHoldTime`. */
 interface Hold extends Pick<Wait, 'machine' | 'limit' | 'endedAt'> {
     readonly key: string;
+    readonly weight?: number;
     readonly lease?: Lease;
     readonly minHoldTime?: number;
 }
@@ -129,9 +132,9 @@ export class ProgressChecker {
      * Records that a call of the current machine wants the keys.
      * @returns a function to call when it has them or has given up. Further calls do nothing.
      */
-    beginWait(keys: readonly string[], limit: number, traceId: string | undefined): () => void {
+    beginWait(keys: readonly string[], limit: number, weight: number, traceId: string | undefined): () => void {
         const { time } = this.#simulator;
-        const wait = { machine: time.machine, keys, limit, traceId, startedAt: time.now, endedAt: Infinity };
+        const wait = { machine: time.machine, keys, limit, weight, traceId, startedAt: time.now, endedAt: Infinity };
         this.#waits.push(wait);
         return () => {
             if (wait.endedAt !== Infinity) return;
@@ -261,13 +264,16 @@ export class ProgressChecker {
     }
 
     /** Until when other callers have used the key, or waited for it, in a way that excludes this one. */
-    #inUseUntil(key: string, { limit }: Wait): number {
+    #inUseUntil(key: string, { limit, weight }: Wait): number {
         const holds = this.#history.holds.filter((hold) => hold.key === key);
         const writers = this.#waits.filter((other) => limit > 1 && other.limit === 1 && other.keys.includes(key));
         const exclusiveEnds = [...holds.filter((hold) => hold.limit === 1), ...writers].map(endOf);
-        // A semaphore has had a free permit since the end of the hold that is `limit` places from the last.
-        const latestFirst = holds.map(endOf).sort((a, b) => b - a);
-        return Math.max(0, latestFirst[limit - 1] ?? 0, ...exclusiveEnds);
+        // A heavier waiter holds this one up, even if there is room for this one.
+        const heavierEnds = this.#waits.filter((other) => other.weight > weight && other.keys.includes(key)).map(endOf);
+        // When each permit was given back, latest first. A semaphore has had room since all but `limit - weight` were.
+        const permitEnds = holds.flatMap((hold) => Array<number>(hold.weight ?? 1).fill(endOf(hold)));
+        const roomSince = permitEnds.sort((a, b) => b - a)[limit - weight] ?? 0;
+        return Math.max(0, roomSince, ...exclusiveEnds, ...heavierEnds);
     }
 
     /** Whether a waiter may rightly still be held up by a holder id under which no critical section runs. */

@@ -105,6 +105,8 @@ export class Simulator {
     machines: Machine[] = [];
     /** The holder limits that callers choose from: 1 is exclusive, and Infinity is shared. */
     limits: readonly number[] = [];
+    /** Whether the callers of the semaphore take a random number of its permits. */
+    hasWeights = false;
     /** `options.grace_period` of all clients. */
     gracePeriodMs = 0;
     /** `options.command_timeout` of all clients. A reply that is delayed for longer is lost. */
@@ -183,6 +185,8 @@ export class Simulator {
         this.gracePeriodMs = needsGracePeriod || this.random.chance(0.5) ? MAX_TTL_MS : 0;
         this.commandTimeoutMs = this.faultLevel === 'network' ? this.random.pick([300, 3000]) : 300;
         this.limits = this.random.pick([[1], [1, Infinity], serverCount === 1 ? [3] : [1]]);
+        // Two in five semaphores. A random choice would change all later ones, and with them the mutants' known seeds.
+        this.hasWeights = this.limits.includes(3) && seed % 5 >= 3;
         this.hosts = Array.from({ length: serverCount }, (_, index) => `server${index}`);
         this.servers = this.hosts.map(
             (name) => new FakeServer(this.time, name, serverCount === 1 ? 0 : this.random.between(-5, 5)),
