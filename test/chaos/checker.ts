@@ -24,7 +24,7 @@ export interface CheckOptions {
     serverEventsOf(key: string): readonly ServerEvent[];
 }
 
-/** Two conflicting holders of one key. */
+/** Conflicting holders of one key: an exclusive one beside another, or those of a semaphore that take too many permits. */
 export interface Overlap {
     readonly durationMs: number;
     /** Why the guarantee does not cover it. Undefined if it is a violation. */
@@ -127,6 +127,14 @@ function checkSafety(key: string, calls: readonly Operation[], options: CheckOpt
         if (rival !== undefined) {
             report.overlaps.push({ durationMs: Math.min(until, lockedUntil(rival)) - from, reason });
             if (!isTolerated) report.violations.push(`Two holders of ${key}: ${JSON.stringify([rival, grant])}`);
+        }
+        const permitsInUse = [...active, grant].reduce((sum, { semaphore }) => sum + (semaphore?.weight ?? 0), 0);
+        if (permitsInUse > (grant.semaphore?.permits ?? Infinity)) {
+            report.overlaps.push({ durationMs: Math.min(until, ...active.map(lockedUntil)) - from, reason });
+            if (!isTolerated)
+                report.violations.push(
+                    `The holders of ${key} take ${permitsInUse} permits: ${JSON.stringify([...active, grant])}`,
+                );
         }
         // A grant from a deposed primary can reach its caller after a later grant. Fencing tokens exist for that case.
         const previousToken = grant.isExclusive ? highestToken.any : highestToken.exclusive;

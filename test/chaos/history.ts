@@ -6,6 +6,8 @@ import type { Period } from './periods';
 export interface Request {
     readonly keys: readonly string[];
     readonly isExclusive: boolean;
+    /** Present if the call takes `weight` of the `permits` of a semaphore. */
+    readonly semaphore?: { readonly permits: number; readonly weight: number } | undefined;
     readonly minHoldTime: number;
     /** Present if the call is a `resume`: the period from the job's acquisition to the end of that lease. */
     readonly job?: Period;

@@ -31,6 +31,7 @@ type Section = (lease: Lease, record: Recorder) => Promise<Lease | void>;
 const LEASE_CHECK_INTERVAL_MS = 20;
 const RETRY_DELAY_MS = 100;
 const MAX_JOB_QUEUE_MS = 100;
+const PERMITS = 6;
 const OUTAGE_CODES = new Set(['CONNECTION_FAILED', 'NO_QUORUM']);
 
 class Workload {
@@ -38,7 +39,8 @@ class Workload {
     readonly #random: Random;
     readonly #history: HistoryWriter;
     readonly #ttlMs: number;
-    readonly #canResume: boolean;
+    /** Redlock supports neither `resume` nor semaphores. */
+    readonly #isRedlock: boolean;
     #callCount = 0;
     #isStopping = false;
 
@@ -47,7 +49,7 @@ class Workload {
         this.#random = new Random(seed);
         this.#history = new HistoryWriter(historyPath);
         this.#ttlMs = ttlMs;
-        this.#canResume = settings['options.topology'] !== 'redlock';
+        this.#isRedlock = settings['options.topology'] === 'redlock';
     }
 
     /** A worker can start during an outage. Any other error is fatal. */
@@ -75,7 +77,10 @@ class Workload {
             // These waiters give up at about the time of their turn, which comes with an expiry.
             this.#repeat(3, () => this.#use(['retained'], 0, { minHoldTime: 20, timeout: 150, mode: 'exclusive' })),
             this.#repeat(1, () => this.#nestOrCombine()),
-            this.#repeat(this.#canResume ? 2 : 0, () => this.#runJob()),
+            this.#repeat(this.#isRedlock ? 0 : 2, () => this.#runJob()),
+            // One semaphore changes hands all the time, and the holds of the other span a fault.
+            this.#repeat(this.#isRedlock ? 0 : 1, () => this.#usePermits('short-pool', 20)),
+            this.#repeat(this.#isRedlock ? 0 : 1, () => this.#usePermits('long-pool', this.#ttlMs / 2)),
         ]);
         finished.abort();
         await monitor;
@@ -124,10 +129,15 @@ class Workload {
         });
     }
 
+    #usePermits(key: string, maxHoldMs: number): Promise<void> {
+        const weight = this.#random.between(1, PERMITS - 1);
+        return this.#use([key], maxHoldMs, { mode: undefined, permits: PERMITS, weight });
+    }
+
     /** Returns undefined if the lease has been lost, or could not be extended. */
-    async #reenter(lease: Lease, { autoRenew, mode }: AcquireOptions): Promise<Lease | undefined> {
+    async #reenter(lease: Lease, { autoRenew, mode, permits, weight }: AcquireOptions): Promise<Lease | undefined> {
         try {
-            const options = { autoRenew, mode, ttl: this.#pickTtl(), timeout: 0 };
+            const options = { autoRenew, mode, permits, weight, ttl: this.#pickTtl(), timeout: 0 };
             return await this.#recordOutage(() => this.#lock.acquire(lease, lease.keys, options));
         } catch (error) {
             if (codeOf(error) === 'LOCK_LOST' ? lease.isHeld() : !OUTAGE_CODES.has(codeOf(error))) throw error;
@@ -188,8 +198,10 @@ class Workload {
         options: AcquireOptions,
         section: Section,
     ): Promise<void> {
-        const { autoRenew = true, minHoldTime = 0, mode } = options;
-        const record = this.#begin({ keys, isExclusive: mode !== 'shared', minHoldTime });
+        const { autoRenew = true, minHoldTime = 0, mode, permits, weight = 1 } = options;
+        const semaphore = permits === undefined ? undefined : { permits, weight };
+        const isExclusive = mode !== 'shared' && semaphore === undefined;
+        const record = this.#begin({ keys, isExclusive, semaphore, minHoldTime });
         const lease = await this.#acquire(context, keys, options, record);
         if (lease === undefined) return;
         try {

@@ -56,6 +56,19 @@ suite('The checker of the chaos runs', () => {
         assert.include(check([grant(['a'], 0, 1, 50, 100), grant(['a'], 0, 60, 70)]), 'Two holders of a');
     });
 
+    test('finds holders of a semaphore whose weights exceed its permits, unless a loss of data explains them', () => {
+        const holder = (weight: number, from: number, until: number): Operation => ({
+            ...grant(['a'], from, from, until),
+            isExclusive: false,
+            semaphore: { permits: 6, weight },
+        });
+        assert.isEmpty(check([holder(3, 0, 50), holder(2, 10, 30), holder(1, 20, 50), holder(2, 40, 50)]));
+        const operations = [holder(3, 0, 50), holder(2, 10, 30), holder(2, 20, 50)];
+        assert.include(check(operations), 'The holders of a take 7 permits');
+        const { overlaps, violations } = report({ operations }, { ...after([5, A, 'emptied']), isProtected: false });
+        assert.deepEqual([overlaps.map(({ durationMs }) => durationMs), violations], [[10], []]);
+    });
+
     test('tolerates no overlap after one failover or restart, however many faults accompany it', () => {
         const faults = [fault(0, 2000, { canStrandLocks: true }), fault(500, 2000, { canStrandLocks: true })];
         assert.equal(judgeOverlap(1500, { faults, ...after([1000, B, 'promoted']) }), 'violation');
