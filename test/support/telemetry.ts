@@ -4,6 +4,7 @@ import type { IContext } from 'pip-services4-components-node';
 import type { RedisLock } from '../../src';
 import { afterTest } from './hooks';
 import { createLock } from './locks';
+import { isInCurrentTest } from './testScope';
 
 /** Acts as a container's logger, counters and tracer, and records what they receive. */
 export class TelemetryRecorder {
@@ -97,11 +98,13 @@ export async function openObservedLock(...parameters: Parameters<typeof createOb
     return lock;
 }
 
-/** Collects the messages of process warnings until the test ends, instead of printing them. */
+/** Collects the messages of the test's process warnings until it ends, instead of printing them. */
 export function captureProcessWarnings(): string[] {
     const messages: string[] = [];
     const originalListeners = process.listeners('warning');
-    process.removeAllListeners('warning').on('warning', ({ message }) => messages.push(message));
+    process.removeAllListeners('warning').on('warning', ({ message }) => {
+        if (isInCurrentTest()) messages.push(message);
+    });
     afterTest(() => {
         process.removeAllListeners('warning');
         for (const listener of originalListeners) process.on('warning', listener);

@@ -13,6 +13,7 @@ import { acquiredKey, queueKey, standbyKey } from '../../support/redisKeys';
 import { RedisServer } from '../../support/RedisServer';
 import { realTime, stubTime } from '../../support/stubTime';
 import { TcpProxy } from '../../support/TcpProxy';
+import { isInCurrentTest } from '../../support/testScope';
 import { waitFor } from '../../support/waitFor';
 
 const HOUR = 3_600_000;
@@ -257,7 +258,7 @@ suite('Handoff', () => {
             /* oxlint-disable typescript/unbound-method, no-extend-native -- the store's map of polls is private */
             const { set } = Map.prototype;
             Map.prototype.set = function (key: unknown, value: { nonce?: string } | undefined) {
-                if (value?.nonce !== undefined) polls.push(new WeakRef(value));
+                if (value?.nonce !== undefined && isInCurrentTest()) polls.push(new WeakRef(value));
                 return set.call(this, key, value);
             };
             afterTest(() => (Map.prototype.set = set));

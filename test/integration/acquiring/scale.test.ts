@@ -21,6 +21,7 @@ import type { PassiveWaiter } from '../../support/passiveWaiter';
 import { queueKey } from '../../support/redisKeys';
 import { RedisServer } from '../../support/RedisServer';
 import { realTime, stubTime } from '../../support/stubTime';
+import { isInCurrentTest } from '../../support/testScope';
 import { waitFor } from '../../support/waitFor';
 
 /** Long enough that no test sees a renewal, an expiry or a timeout. */
@@ -39,7 +40,7 @@ function countRoundTrips(): () => number {
     Redis.prototype.sendCommand = function (command, ...rest) {
         const depth = completed + 1;
         const onReply = (): void => void (completed = Math.max(completed, depth));
-        command.promise.then(onReply, onReply);
+        if (isInCurrentTest()) command.promise.then(onReply, onReply);
         return sendCommand.call(this, command, ...rest);
     };
     afterTest(() => (Redis.prototype.sendCommand = sendCommand));

@@ -60,7 +60,9 @@ suite('Client identity', () => {
         const released = await lock.acquire(null, 'released');
         await lock.close(null);
         await lock.open(null);
-        assert.strictEqual((await lock.tryAcquire(kept, 'kept', { ttl: 1000 }))?.holderId, kept.holderId);
+        const nested = await lock.tryAcquire(kept, 'kept', { ttl: 1000 });
+        afterTest(() => nested?.release());
+        assert.strictEqual(nested?.holderId, kept.holderId);
         await assertRejects(lock.tryAcquire(released, 'released'), 'LOCK_LOST');
         const { message } = await assertRejects(lock.acquire(null, 'kept', { timeout: 0 }), 'LOCK_TIMEOUT');
         assert.include(message, 'The holder is this process');

@@ -2,10 +2,10 @@ import { assert } from 'chai';
 import { defineScript } from '../../../src/connect/Script';
 import { assertRejects } from '../../support/assertRejects';
 import { APPEND, openConnection } from '../../support/connections';
-import { afterTest } from '../../support/hooks';
 import { openLock } from '../../support/locks';
 import { RedisServer } from '../../support/RedisServer';
 import { TcpProxy } from '../../support/TcpProxy';
+import { captureProcessWarnings } from '../../support/telemetry';
 import { WaiterGroup } from '../../support/WaiterGroup';
 import { waitFor } from '../../support/waitFor';
 
@@ -141,10 +141,7 @@ suite('Behind a gateway or load balancer', () => {
         });
 
         test('many rejected calls cause no listener leak warning', async () => {
-            const warnings: Error[] = [];
-            const onWarning = (warning: Error): number => warnings.push(warning);
-            process.on('warning', onWarning);
-            afterTest(() => process.off('warning', onWarning));
+            const warnings = captureProcessWarnings();
             const successor = await RedisServer.start();
             const { connection } = await openConnection({ ...gateway.settings, ...LONG_COMMAND_TIMEOUT });
             await connection.run(APPEND, ['loads-the-script'], ['a']);
