@@ -5,6 +5,7 @@ import { MemoryStore } from '../../../src/store/memory/MemoryStore';
 import { assertRejects } from '../../support/assertRejects';
 import { heapUsedAfterGc } from '../../support/heap';
 import { openLock } from '../../support/locks';
+import { testInOwnProcess } from '../../support/ownProcess';
 import { realTime, stubTime } from '../../support/stubTime';
 
 /** A store that grants every request and retains nothing, so that only the client's memory is measured. */
@@ -15,7 +16,7 @@ function statelessStore(): MemoryStore {
 }
 
 suite('Memory usage', () => {
-    test('stays bounded when locks expire without ever being released', async () => {
+    testInOwnProcess('stays bounded when locks expire without ever being released', async () => {
         const lock = await openLock({}, statelessStore());
         let sequence = 0;
         const acquireMany = async (count: number): Promise<void> => {
@@ -30,7 +31,7 @@ suite('Memory usage', () => {
         assert.isBelow(heapUsedAfterGc() - before, 30_000_000);
     });
 
-    test('stays bounded when the same keys are locked again after every expiry', async () => {
+    testInOwnProcess('stays bounded when the same keys are locked again after every expiry', async () => {
         const lock = await openLock({}, statelessStore());
         let skippedMs = 0;
         stubTime({ wallClockNow: () => realTime.wallClockNow() + skippedMs });
@@ -46,11 +47,11 @@ suite('Memory usage', () => {
         ['an unreleased ILock hold', (lock: RedisLock, key: string) => lock.tryAcquireLock(null, key, 600_000)],
         ['an auto-renewed lease', (lock: RedisLock, key: string) => lock.acquire(null, key, { ttl: 600_000 })],
     ] as const) {
-        test(`${description} takes less than 2 kB`, async () => {
+        testInOwnProcess(`${description} takes less than 2 kB`, async () => {
             const lock = await openLock({}, statelessStore());
             const count = 20_000;
-            // The first calls also allocate memory that belongs to no lock, such as compiled code. How much they
-            // allocate depends on the tests that this process has run before, so they are not measured.
+            // The first calls also allocate memory that belongs to no lock, such as compiled code, so they are not
+            // measured.
             for (let index = 0; index < count; index++) await acquire(lock, `warm-up:${index}`);
             const before = heapUsedAfterGc();
             for (let index = 0; index < count; index++) await acquire(lock, `event:${index}`);
@@ -58,14 +59,14 @@ suite('Memory usage', () => {
         });
     }
 
-    test('a memory store does not retain the keys that were only inspected', async () => {
+    testInOwnProcess('a memory store does not retain the keys that were only inspected', async () => {
         const lock = await openLock({}, new MemoryStore());
         const before = heapUsedAfterGc();
         for (let index = 0; index < 20_000; index++) await lock.inspect(null, `key:${index}`);
         assert.isBelow(heapUsedAfterGc() - before, 3_000_000);
     });
 
-    test('a memory store does not retain closed sessions', async () => {
+    testInOwnProcess('a memory store does not retain closed sessions', async () => {
         const lock = await openLock({}, new MemoryStore());
         const before = heapUsedAfterGc();
         for (let round = 0; round < 3000; round++) {
@@ -75,7 +76,7 @@ suite('Memory usage', () => {
         assert.isBelow(heapUsedAfterGc() - before, 3_000_000);
     });
 
-    test('a loop can pass each nested lease on as the next context without growing a chain', async () => {
+    testInOwnProcess('a loop can pass each nested lease on as the next context without growing a chain', async () => {
         const lock = await openLock({}, new MemoryStore());
         const outer = await lock.acquire('request', 'key');
         let lease = outer;

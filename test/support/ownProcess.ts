@@ -1,0 +1,21 @@
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import { assert } from 'chai';
+
+const MOCHA = require.resolve('mocha/bin/mocha.js');
+
+/**
+ * Declares a test that runs in a new process, in which no other test has run. A test that measures the heap needs
+ * that. Otherwise, garbage of an earlier test that is freed during the measurement could hide a leak.
+ */
+export function testInOwnProcess(title: string, body: () => Promise<void>): void {
+    test(title, async function () {
+        if (process.env['TEST_HAS_OWN_PROCESS'] !== undefined) return body();
+        const { file = '' } = this.runnable();
+        const args = [MOCHA, file, '--no-parallel', '--fgrep', this.runnable().fullTitle()];
+        const env = { ...process.env, TEST_HAS_OWN_PROCESS: 'true', NODE_V8_COVERAGE: '' };
+        // The error of a failed run has the same two properties.
+        const { stdout, stderr } = await promisify(execFile)(process.execPath, args, { env }).catch((error) => error);
+        assert.isTrue(/\b1 passing/.test(stdout) && !stdout.includes('failing'), stdout + stderr);
+    });
+}
