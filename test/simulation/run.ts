@@ -5,21 +5,23 @@
  *     npm run simulate -- [count] [first seed] [mutant or workload...]
  *
  * With mutants (see mutants.ts), the search runs once for each of them. The first seed may then be `known`, which
- * starts each at its `knownSeed`. With the name of a workload (see Simulator.ts), the search runs only the simulations
- * of that workload, on the unmodified lock.
+ * starts each at its `knownSeed`. The search passes over violations other than the one that the mutant names, except
+ * in a single simulation. With the name of a workload (see Simulator.ts), the search runs only the simulations of that
+ * workload, on the unmodified lock.
  */
 import { loadMutated } from './loadMutated';
 import { MUTANTS } from './mutants';
 import type { Mutant } from './mutants';
 import { Simulator, WORKLOADS } from './Simulator';
 
-const UNMODIFIED: Mutant = { knownSeed: 1, edits: [], appliesTo: () => true };
+const UNMODIFIED: Mutant = { violation: /./, knownSeed: 1, edits: [], appliesTo: () => true };
 
 const MIN_RUNS_WITH_HANDOFF = 100;
 
 const [count = '1000', firstSeed = '1', ...names] = process.argv.slice(2);
 
-async function search(simulator: Simulator, { appliesTo, edits, knownSeed }: Mutant): Promise<void> {
+async function search(simulator: Simulator, mutant: Mutant, name = ''): Promise<void> {
+    const { appliesTo, edits, knownSeed } = mutant;
     const { Simulation } = loadMutated(edits);
     let [grantCount, handoffCount] = [0, 0];
     for (let seed = firstSeed === 'known' ? knownSeed : Number(firstSeed), runs = 0; runs < Number(count); seed += 1) {
@@ -29,8 +31,9 @@ async function search(simulator: Simulator, { appliesTo, edits, knownSeed }: Mut
         const { violation, grants, handoffs } = await new Simulation(simulator).run();
         grantCount += grants;
         handoffCount += handoffs;
-        if (violation === undefined) continue;
-        console.log(`Seed ${seed} (run ${runs}): ${violation}. Replay it with: npm run simulate -- 1 ${seed}`);
+        if (violation === undefined || (count !== '1' && !mutant.violation.test(violation))) continue;
+        const replay = `npm run simulate -- 1 ${seed}${edits.length > 0 ? ` ${name}` : ''}`;
+        console.log(`Seed ${seed} (run ${runs}): ${violation}. Replay it with: ${replay}`);
         process.exitCode = 1;
         return;
     }
@@ -59,7 +62,7 @@ async function main(): Promise<void> {
         const appliesTo = ({ workload }: Simulator): boolean => workload === name;
         const mutant = isWorkload(name) ? { ...UNMODIFIED, appliesTo } : MUTANTS[name];
         if (mutant === undefined) throw new Error(`Unknown mutant ${name}. Use ${Object.keys(MUTANTS).join(', ')}.`);
-        await search(simulator, mutant);
+        await search(simulator, mutant, name);
     }
 }
 
