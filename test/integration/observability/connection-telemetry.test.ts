@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { assert } from 'chai';
 import { Cluster, Redis } from 'ioredis';
 import type { RedisLock } from '../../../src';
@@ -45,7 +46,7 @@ suite('Connection telemetry', () => {
             await assertRejects(lock.acquire(null, 'idle', { timeout: 100 }), 'LOCK_TIMEOUT');
             await waitUntilIdle(lock);
             for (const { client } of servers) await client.flushall();
-            await Promise.all(servers.map(disconnectClients));
+            disconnectClientsAtOnce(servers);
             await waitFor(() => lease.signal.aborted);
             assert.isEmpty(recorder.linesMatching(/the connection|reconnect|notifications/));
             assert.strictEqual(recorder.metric('connection.lost'), 0);
@@ -272,6 +273,18 @@ function addressOf({ host, port }: { host: string; port: number }): string {
 
 function disconnectClients({ client }: RedisServer): Promise<unknown> {
     return Promise.all(['normal', 'pubsub'].map((type) => client.call('CLIENT', 'KILL', 'TYPE', type)));
+}
+
+/**
+ * Blocks this process until every server has closed its connections. Otherwise, the lock could react to the first
+ * server before a slower one has closed, and the connection to the slower server would no longer be idle.
+ */
+function disconnectClientsAtOnce(servers: readonly RedisServer[]): void {
+    const commands = 'CLIENT KILL TYPE normal\r\nCLIENT KILL TYPE pubsub\r\nQUIT\r\n';
+    const connections = servers.map(
+        ({ host, port }) => `net.connect(${port}, '${host}').resume().write(${JSON.stringify(commands)});`,
+    );
+    execFileSync(process.execPath, ['--eval', connections.join('')]);
 }
 
 async function disconnectWithRequestInFlight(server: RedisServer, request: () => Promise<unknown>): Promise<void> {
