@@ -25,6 +25,7 @@ jobs:
               with:
                   node-version: ${{ matrix.node }}
                   cache: npm
+            # Runs `npm test` and `npm run test:mutants`.
             - run: .ci/run
 
     coverage:

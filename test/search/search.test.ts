@@ -1,7 +1,4 @@
 import { assert } from 'chai';
-import { INVARIANTS } from './invariants';
-import { MUTANT_DEPTH, MUTANTS } from './mutants';
-import { POSTCONDITIONS } from './postconditions';
 import { GROUPS } from './scenarios';
 import type { Feature, Mix } from './scenarios';
 import { describeViolation, Search } from './Search';
@@ -24,18 +21,4 @@ suite('Exhaustive search of the scripts', () => {
             });
         }
     }
-
-    for (const [name, mutant] of Object.entries(MUTANTS)) {
-        test(`detects the mutant ${name}, where the real scripts pass`, () => {
-            const { mix, features = [] } = mutant;
-            const { violation } = new Search(mutant).run(mix, features, MUTANT_DEPTH);
-            assert.isDefined(violation);
-            assertNoViolation(mix, features, violation.schedule.length);
-        });
-    }
-
-    test('has a mutant for every check', () => {
-        const violated = new Set(Object.values(MUTANTS).map(({ violates }) => violates));
-        assert.sameMembers([...violated], Object.keys({ ...POSTCONDITIONS, ...INVARIANTS }));
-    });
 });
