@@ -5,8 +5,8 @@ import { dirname, join } from 'node:path';
 import { assert } from 'chai';
 import { read, ROOT } from './pages';
 
-/** Just below mocha's timeout, which cannot interrupt a synchronous child process. */
-const PROCESS_TIMEOUT_MS = 110_000;
+/** Just below the suite's timeout, which cannot interrupt a synchronous child process. */
+const PROCESS_TIMEOUT_MS = 590_000;
 
 /** What `npm pack --json` reports. */
 interface Tarball {

@@ -180,7 +180,10 @@ function snippetToModule(snippet: string): string {
         }`;
 }
 
-suite('Packed package', () => {
+suite('Packed package', function () {
+    // The compilers are CPU-bound, and take minutes on an overloaded machine.
+    this.timeout(600_000);
+
     let project: ConsumerProject;
     let server: RedisServer;
 

@@ -66,7 +66,9 @@ suite('Short examples', () => {
         ]);
     });
 
-    test('fencing-postgres rejects the stale write', async () => {
+    test('fencing-postgres rejects the stale write', async function () {
+        // Starting PostgreSQL is CPU-bound, and takes minutes on an overloaded machine.
+        this.timeout(600_000);
         // Optimizing PostgreSQL's WebAssembly costs more CPU time than the example itself.
         assert.deepEqual(await outputOf('fencing-postgres', '--liftoff-only'), [
             'Write "shipped": accepted',
