@@ -1,43 +1,38 @@
-/** Handing a lock to a worker: a request takes the lock and queues a job, which finishes under the same lock. */
+/**
+ * Handing a lock to another process: an API prepares an export and calls a worker, which finishes it under the same
+ * lock. The worker takes over at once. Never let a job hold a lock while it waits in a job queue, because the job ahead
+ * of it could be waiting for that lock.
+ */
 import { randomUUID } from 'node:crypto';
 import { RedisLock } from 'pip-services4-redis-lock-node';
 
 const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
 
-/** Nothing renews the lock while the job is queued, so the TTL must cover that wait. */
-const MAX_QUEUE_TIME_MS = 60_000;
-
-/** Must be longer than the job, for which a duplicate waits, and than the TTL, for which a crashed job's retry waits. */
-const LOCK_TIMEOUT_MS = 600_000;
-
-/** Stands in for a table in your database. It has the owner of each completed job. */
-const completedJobs = new Set<string>();
-
-interface Job {
+interface Handover {
     readonly key: string;
     readonly owner: string;
 }
 
-async function handleRequest(lock: RedisLock, queue: Job[]): Promise<void> {
-    const job = { key: 'import:42', owner: randomUUID() };
-    const lease = await lock.tryAcquire(null, job.key, { owner: job.owner, ttl: MAX_QUEUE_TIME_MS, autoRenew: false });
-    if (lease !== null) queue.push(job);
-    console.log(lease === null ? 'API: an import is already in progress' : 'API: import queued');
+async function startExport(lock: RedisLock, callWorker: (handover: Handover) => Promise<void>): Promise<void> {
+    const handover = { key: 'export:7', owner: randomUUID() };
+    // Nothing renews the lock until the takeover, so the preparation and the call must fit into the TTL.
+    const lease = await lock.acquire(null, handover.key, { owner: handover.owner, ttl: 60_000, autoRenew: false });
+    try {
+        console.log('API: prepared the export');
+        await callWorker(handover);
+    } catch (error) {
+        // Frees the lock only if the worker has not taken it over.
+        await lease.release();
+        throw error;
+    }
 }
 
-async function processJob(lock: RedisLock, { key, owner }: Job, runImport: () => Promise<void>): Promise<void> {
-    // Each acquisition can be resumed only once, so a retry gets null just as a duplicate does. Only the record of
-    // completed jobs tells them apart.
-    const lease =
-        (await lock.resume(null, key, owner)) ?? (await lock.acquire(null, key, { timeout: LOCK_TIMEOUT_MS }));
+async function finishExport(lock: RedisLock, { key, owner }: Handover): Promise<void> {
+    const lease = await lock.resume(null, key, owner);
+    // Null does not mean that the export is complete, so the caller must hear of it.
+    if (lease === null) throw new Error('The lock has ended, or has already been taken over.');
     try {
-        if (completedJobs.has(owner)) {
-            console.log('Worker: job skipped, because it is complete');
-            return;
-        }
-        await runImport();
-        // Record the completion before the release, so that a waiting duplicate finds it.
-        completedJobs.add(owner);
+        console.log('Worker: finished the export');
     } finally {
         await lease.release();
     }
@@ -45,21 +40,12 @@ async function processJob(lock: RedisLock, { key, owner }: Job, runImport: () =>
 
 async function main(): Promise<void> {
     const [api, worker] = [new RedisLock(REDIS_URI), new RedisLock(REDIS_URI)];
-    const queue: Job[] = [];
 
-    await handleRequest(api, queue);
-    await handleRequest(api, queue);
-
-    let attempts = 0;
-    const runImport = async (): Promise<void> => {
-        if (++attempts === 1) throw new Error('The database is unavailable.');
-        console.log('Worker: imported');
-    };
-
-    // The first attempt fails, and the queue retries the job. It then delivers the job once more, as most queues can.
-    for (const job of [...queue, ...queue, ...queue]) {
-        await processJob(worker, job, runImport).catch(() => console.log('Worker: attempt failed'));
-    }
+    await startExport(api, async (handover) => {
+        await finishExport(worker, handover);
+        // Each acquisition can be resumed only once, so a request that arrives twice is refused the second time.
+        await finishExport(worker, handover).catch(() => console.log('Worker: refused the repeated request'));
+    });
 
     await Promise.all([api.close(null), worker.close(null)]);
 }

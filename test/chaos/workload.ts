@@ -157,7 +157,7 @@ class Workload {
         });
     }
 
-    /** Follows the recipe for a queue worker: one call takes the lock, and a later one resumes it. */
+    /** Hands a lock over: one call takes the lock, and a later one resumes it. */
     async #runJob(): Promise<void> {
         const [key = ''] = this.#pickKeys('job', 12);
         const owner = randomUUID();

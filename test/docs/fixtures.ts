@@ -8,11 +8,6 @@ interface Cancellable {
     readonly signal?: AbortSignal;
 }
 
-interface Job {
-    readonly key: string;
-    readonly owner: string;
-}
-
 async function work({ signal }: Cancellable = {}): Promise<void> {
     signal?.throwIfAborted();
 }
@@ -32,7 +27,7 @@ export const cache = { refresh: work };
 export const catalog = { read: work, rebuild: work };
 export const mailer = { sendReminder: workOn };
 export const orders = { load: workOn, ship: workOn, cancel: workOn };
-export const reports = { export: work };
+export const reports = { prepare: work, export: work };
 export const scheduler = { runDueJobs: (signal: AbortSignal) => work({ signal }) };
 
 export const payments = {
@@ -46,4 +41,7 @@ export const database = {
     query: async (_sql: string, _values: unknown[]) => ({ rows: [{ balance: 100 }], rowCount: 1 }),
 };
 
-export const queue = { add: async (_name: string, _job: Job, _options: object) => {} };
+export const exportService = { finish: async (_handover: { key: string; owner: string }) => {} };
+export const queue = {
+    add: async (_name: string, _data: object, { jobId }: Record<string, unknown>) => ({ id: jobId }),
+};

@@ -2,7 +2,8 @@
 import { randomUUID } from 'node:crypto';
 import { assert } from 'chai';
 import { RedisLock } from '../../src';
-import { ACQUIRE, TRANSFER } from '../../src/store/redis/scripts';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
+import { ACQUIRE } from '../../src/store/redis/scripts';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
@@ -11,6 +12,26 @@ import { RedisServer } from '../support/RedisServer';
 import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
 import { recipeWith, runRecipe } from './runRecipe';
+
+interface Job {
+    readonly id: string;
+    readonly data: object;
+    readonly deduplicationId: string | undefined;
+}
+
+interface JobOptions {
+    readonly jobId?: string;
+    readonly deduplication?: { readonly id: string };
+}
+
+interface Cancellable {
+    readonly signal: AbortSignal;
+}
+
+interface Handover {
+    readonly key: string;
+    readonly owner: string;
+}
 
 const CLOSED_PORT = 1;
 
@@ -30,7 +51,7 @@ suite('Job recipes', () => {
 
     suiteSetup(async () => {
         redis = await RedisServer.startForSuite();
-        for (const { text } of [ACQUIRE, TRANSFER]) await redis.client.script('LOAD', text);
+        await redis.client.script('LOAD', ACQUIRE.text);
         // After losing its connection, a client takes no lock from a server that has only just started.
         await waitFor(async () => /uptime_in_seconds:([3-9]|\d\d)/.test(await redis.client.info('server')));
     });
@@ -150,46 +171,60 @@ suite('Job recipes', () => {
 
     suite('a queued job', () => {
         const KEY = 'import:42';
-        let jobs: { key: string; owner: string }[];
+        /** The unfinished jobs of a stand-in for BullMQ's queue. */
+        let jobs: Job[];
         let completedJobs: Set<string>;
+        let refusals: number;
 
-        const owner = (): string => jobs[0]?.owner ?? assert.fail('No job is queued.');
+        /** Like BullMQ, it returns the unfinished job with the same deduplication id, or else a new job. */
+        function add(_name: string, data: object, { jobId, deduplication }: JobOptions): Job {
+            const original = deduplication && jobs.find((job) => job.deduplicationId === deduplication.id);
+            if (original) return original;
+            const job = { id: jobId ?? String(jobs.length + 1), data, deduplicationId: deduplication?.id };
+            jobs.push(job);
+            return job;
+        }
 
-        function request(add = (_name: string, data: (typeof jobs)[number]): unknown => jobs.push(data)) {
-            const code = recipeWith('queue.add(').replace('autoRenew', 'ttl: 600000, autoRenew');
-            return runRecipe(code, { lock, context: null, randomUUID, queue: { add } });
+        function request(): Promise<unknown> {
+            const scope = { lock, context: null, randomUUID, queue: { add }, console: { log: () => refusals++ } };
+            return runRecipe(recipeWith('queue.add('), scope);
         }
 
         /** Delivers the first job to a stand-in for BullMQ's worker, and settles as that attempt does. */
-        function deliver(worker: RedisLock, run = (): unknown => runs++, record: object = completedJobs) {
+        function deliver(worker: RedisLock, run = (_options: Cancellable): unknown => runs++, record?: object) {
             class Worker {
                 readonly attempt: unknown;
 
-                constructor(_queue: string, processor: (job: object) => unknown) {
-                    this.attempt = processor({ data: jobs[0] });
+                constructor(_queue: string, processor: (job?: Job) => unknown) {
+                    this.attempt = processor(jobs[0]);
                 }
             }
-            const scope = { Worker, lock: worker, importer: { run }, completedJobs: record };
-            return runRecipe(`${recipeWith('lock.resume(')} return worker.attempt;`, scope);
+            const scope = { Worker, lock: worker, importer: { run }, completedJobs: record ?? completedJobs };
+            return runRecipe(`${recipeWith('new Worker(')} return worker.attempt;`, scope);
         }
 
         setup(async () => {
-            [jobs, completedJobs] = [[], new Set()];
+            [jobs, completedJobs, refusals] = [[], new Set(), 0];
             await request();
         });
 
-        test('keeps a second import out until it has run', async () => {
-            await request();
-            await deliver(lock, () => request());
-            assert.lengthOf(jobs, 1);
-            await request();
-            assert.lengthOf(jobs, 2);
-        });
-
-        test('leaves the key free if it cannot be queued', async () => {
-            await deliver(lock);
-            await assertFails(request(fail));
+        test('holds no lock while it is queued, for which the job ahead of it could wait', async () => {
             assert.isFalse(await isLocked(lock, KEY));
+        });
+
+        test('keeps a second import out while it is unfinished, even if Redis loses its locks', async () => {
+            await request();
+            await redis.client.del(KEY);
+            await request();
+            assert.deepEqual({ jobs: jobs.length, refusals }, { jobs: 1, refusals: 2 });
+        });
+
+        test('is not mistaken for an earlier job, even if the queue has started its ids over', async () => {
+            await deliver(lock);
+            jobs = [];
+            await request();
+            await deliver(lock);
+            assert.deepEqual({ runs, refusals }, { runs: 2, refusals: 0 });
         });
 
         test('runs on its retry after a failed attempt, and not again after that', async () => {
@@ -200,44 +235,91 @@ suite('Job recipes', () => {
             assert.strictEqual(runs, 1);
         });
 
-        test('runs once if a duplicate arrives before the completion is recorded', async () => {
+        test('runs once if it is delivered again before the completion is recorded', async () => {
             let duplicate: Promise<unknown> | undefined;
-            const add = async (id: string): Promise<void> => {
+            const record = async (id: string): Promise<void> => {
                 duplicate = deliver(await openLock(redis.settings));
                 await waitForWaiters(lock, KEY, 1);
                 completedJobs.add(id);
             };
-            await deliver(lock, undefined, { has: () => false, add });
+            await deliver(lock, undefined, { has: () => false, add: record });
             await duplicate;
             assert.strictEqual(runs, 1);
         });
 
-        test('runs although its lock has expired in the queue', async () => {
-            await redis.client.del(KEY);
-            await deliver(lock);
-            assert.strictEqual(runs, 1);
-        });
-
         test('runs once the lock of a crashed worker is gone', async () => {
-            await lock.resume(null, KEY, owner(), { autoRenew: false });
+            await lock.acquire(null, KEY, { ttl: 600_000, autoRenew: false });
             const retry = deliver(lock);
             await waitForWaiters(lock, KEY, 1);
             assert.strictEqual(runs, 0);
-            await lock.forceRelease(null, KEY, { owner: owner() });
+            await redis.client.del(KEY);
             await retry;
             assert.strictEqual(runs, 1);
         });
 
-        test('runs on another worker after the reply to resume was lost', async () => {
-            proxy.redirect(CLOSED_PORT);
-            proxy.resetOnReplyTo(TRANSFER.sha);
-            await assertRejects(deliver(lock), 'CONNECTION_FAILED');
-            const worker = await openLock(redis.settings);
-            const retry = deliver(worker);
-            await waitForWaiters(worker, KEY, 1);
-            await worker.forceRelease(null, KEY, { owner: owner() });
-            await retry;
+        test('is told to stop when its lock is lost, and runs on its retry', async () => {
+            const store = new MemoryStore();
+            const attempt = deliver(await openLock({}, store), ({ signal }) => {
+                store.loseLock(KEY);
+                signal.throwIfAborted();
+            });
+            await assertRejects(attempt, 'LOCK_LOST');
+            await deliver(lock);
             assert.strictEqual(runs, 1);
+        });
+    });
+
+    suite('a lock that is handed to another process', () => {
+        const KEY = 'export:7';
+
+        function handOver(finish: (handover: Handover) => unknown): Promise<unknown> {
+            const code = recipeWith('exportService').replace('autoRenew', 'ttl: 600000, autoRenew');
+            const scope = { lock, context: null, randomUUID, reports: { prepare: () => undefined } };
+            return runRecipe(code, { ...scope, exportService: { finish } });
+        }
+
+        async function takeOver(handover: Handover, work = (): unknown => runs++): Promise<unknown> {
+            const scope = { lock: await openLock(redis.settings), handover, reports: { export: work } };
+            return runRecipe(`${recipeWith('lock.resume(')} return finish(null, handover);`, scope);
+        }
+
+        test('lets no waiter in between the two processes', async () => {
+            let runsBeforeWaiter: Promise<number> | undefined;
+            await handOver(async (handover) => {
+                runsBeforeWaiter = lock.withLock(null, KEY, () => runs);
+                await waitForWaiters(lock, KEY, 1);
+                await takeOver(handover);
+            });
+            assert.strictEqual(await runsBeforeWaiter, 1);
+        });
+
+        test('is not reported as lost by the first process', async () => {
+            const warnings: string[] = [];
+            const warn = (message: string): unknown => warnings.push(message);
+            lock.setLogger({ info: () => undefined, warn, error: warn });
+            await handOver(takeOver);
+            assert.deepEqual(warnings, []);
+        });
+
+        test('is released if the other process cannot be reached', async () => {
+            await assertFails(handOver(fail));
+            assert.isFalse(await isLocked(lock, KEY));
+        });
+
+        test('stays with the other process if only its reply is lost', async () => {
+            await assertFails(handOver(({ key, owner }) => lock.resume(null, key, owner).then(fail)));
+            assert.isTrue(await isLocked(lock, KEY));
+        });
+
+        test('is released if the work of the other process fails', async () => {
+            await assertFails(handOver((handover) => takeOver(handover, fail)));
+            assert.isFalse(await isLocked(lock, KEY));
+        });
+
+        test('fails the call, instead of skipping the work, if it has expired', async () => {
+            const handedOver = handOver((handover) => redis.client.del(KEY).then(() => takeOver(handover)));
+            assert.instanceOf(await handedOver.catch((error: unknown) => error), Error);
+            assert.strictEqual(runs, 0);
         });
     });
 });

@@ -56,13 +56,11 @@ suite('Short examples', () => {
         ]);
     });
 
-    test('resume-in-worker completes a job on its retry, and skips its duplicate', async () => {
+    test('resume-in-worker takes the lock over only once', async () => {
         assert.deepEqual(await outputOf('resume-in-worker'), [
-            'API: import queued',
-            'API: an import is already in progress',
-            'Worker: attempt failed',
-            'Worker: imported',
-            'Worker: job skipped, because it is complete',
+            'API: prepared the export',
+            'Worker: finished the export',
+            'Worker: refused the repeated request',
         ]);
     });
 
