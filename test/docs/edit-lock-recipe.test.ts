@@ -7,6 +7,9 @@ import { recipeWith, runRecipe } from './runRecipe';
 
 const KEY = 'document:7';
 
+/** How often Chromium runs the timers of a background tab. */
+const BACKGROUND_TIMER_INTERVAL_MS = 60_000;
+
 suite('The edit lock recipe', () => {
     let redis: RedisServer;
 
@@ -17,20 +20,33 @@ suite('The edit lock recipe', () => {
     /** Calls a function of the recipe on a new replica, which shuts down afterwards. */
     async function call(name: 'startEditing' | 'heartbeat' | 'stopEditing', owner?: unknown): Promise<unknown> {
         const lock = await openLock(redis.settings);
-        const recipe = recipeWith('startEditing').replace('ttl = 30000', 'ttl = 600000');
+        const recipe = recipeWith('startEditing');
         const result = await runRecipe(`${recipe} return ${name}(null, 7, owner);`, { lock, randomUUID, owner });
         await lock.close(null);
         return result;
     }
 
-    test('keeps a second editor out, and extends the lock at every heartbeat', async () => {
-        const owner = await call('startEditing');
-        for (let heartbeats = 0; heartbeats < 2; heartbeats++) {
-            await redis.client.pexpire(KEY, 200_000);
-            assert.isTrue(await call('heartbeat', owner));
-            assert.isAbove(await redis.client.pttl(KEY), 200_000);
-        }
+    /** Asserts that the lock lasts for more than two heartbeats of a background tab, counted from `since`. */
+    async function assertOutlastsTwoHeartbeats(since: number): Promise<void> {
+        const remaining = await redis.client.pttl(KEY);
+        assert.isAbove(remaining + Date.now() - since, 2 * BACKGROUND_TIMER_INTERVAL_MS + 1000);
+    }
+
+    test('keeps a second editor out', async () => {
+        await call('startEditing');
         assert.isNull(await call('startEditing'));
+    });
+
+    test('outlasts two heartbeats of a background tab, from the start and from every heartbeat', async () => {
+        const startedAt = Date.now();
+        const owner = await call('startEditing');
+        await assertOutlastsTwoHeartbeats(startedAt);
+        for (let heartbeats = 0; heartbeats < 2; heartbeats++) {
+            const sentAt = Date.now();
+            await redis.client.pexpire(KEY, 2 * BACKGROUND_TIMER_INTERVAL_MS - 10_000);
+            assert.isTrue(await call('heartbeat', owner));
+            await assertOutlastsTwoHeartbeats(sentAt);
+        }
     });
 
     test("lets a session that has ended neither renew nor release the next editor's lock", async () => {
