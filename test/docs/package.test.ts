@@ -128,6 +128,22 @@ void lockProvider.useFactory().then((lock) => {
 });
 `;
 
+/** Breaks the connection of the NestJS provider's lock client, and then takes a lock. */
+const BREAK_CONNECTION = `
+import { subscribe } from 'node:diagnostics_channel';
+import { once } from 'node:events';
+import type { Socket } from 'node:net';
+import { lockProvider } from './AppLock.js';
+
+const sockets: Socket[] = [];
+subscribe('net.client.socket', (message) => sockets.push((message as { socket: Socket }).socket));
+void lockProvider.useFactory().then(async (lock) => {
+    await Promise.all(sockets.filter(({ destroyed }) => !destroyed).map((socket) => once(socket.destroy(), 'close')));
+    await lock.withLock(null, 'order:42', () => undefined);
+    await lock.onApplicationShutdown();
+});
+`;
+
 /** Precedes the Express recipe, which imports `RunningWork`. */
 const INTERRUPT_ROUTE = `
 import { createServer } from 'node:http';
@@ -213,6 +229,7 @@ suite('Packed package', function () {
         project.write('interruptedWork.ts', read('test/docs/interruptedWork.ts'));
         project.write('interruptController.ts', INTERRUPT_CONTROLLER);
         project.write('interruptScheduledJob.ts', INTERRUPT_SCHEDULED_JOB);
+        project.write('breakConnection.ts', BREAK_CONNECTION);
         const express = blocksOf('docs/recipes.md', 'js').find((block) => block.includes('app.listen(3000)'));
         project.write('out/interruptRoute.mjs', `${INTERRUPT_ROUTE}${express}`);
         for (const [name, { code, types }] of Object.entries(FRAMEWORKS)) {
@@ -267,7 +284,7 @@ suite('Packed package', function () {
         project.write('reportOptional.cjs', REPORT_OPTIONAL_MODULES);
         assert.match(
             project.node('--require', './reportOptional.cjs', 'introduction.mjs'),
-            /^Holding order:42 with fencing token \d+\n$/,
+            /^Connected to Redis .+\nHolding order:42 with fencing token \d+\nClosed the connection to Redis\n$/,
         );
     });
 
@@ -306,7 +323,7 @@ suite('Packed package', function () {
                 assert.strictEqual(project.node('out/runHttpServer.js'), 'isOpen: false\n');
             });
 
-            // The shutdown does not depend on the toolchain, so it is tested with only one.
+            // The remaining tests do not depend on the toolchain, so they run with only one.
             if (type === 'commonjs') return;
 
             test("the toolkit page's controller finishes the work of a client that has left before it exits", async () => {
@@ -317,6 +334,13 @@ suite('Packed package', function () {
 
             test('the Express recipe finishes the work of a client that has left before it closes the lock', () => {
                 assert.strictEqual(project.node('out/interruptRoute.mjs'), 'Refunded\nClosing the lock\n');
+            });
+
+            test('the NestJS recipe logs an outage and its end, but not every lock', () => {
+                const output = project.node('out/breakConnection.js', '--log');
+                assert.match(output, /^warn RedisLock Lost the connection to Redis/m);
+                assert.match(output, /^log RedisLock Restored the connection to Redis/m);
+                assert.notInclude(output, 'Acquired lock');
             });
 
             test('the NestJS recipe finishes a scheduled job before it closes the lock, and starts no other', () => {

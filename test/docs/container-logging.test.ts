@@ -1,0 +1,64 @@
+/** Opens a container with each YAML file that people start from, and cuts it off from Redis. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { mock } from 'node:test';
+import { assert } from 'chai';
+import { ConfigParams, Context, Descriptor, Factory } from 'pip-services4-components-node';
+import { Container } from 'pip-services4-container-node';
+import { ConfigurableDiscovery } from '../../examples/inventory-service/ConfigurableDiscovery';
+import { DefaultRedisLockFactory } from '../../src';
+import { afterTest } from '../support/hooks';
+import { RedisServer } from '../support/RedisServer';
+import { waitFor } from '../support/waitFor';
+import { blocksOf } from './pages';
+
+const context = Context.fromTraceId('docs');
+
+function createContainer(yaml: string): Container {
+    const directory = mkdtempSync(join(tmpdir(), 'docs-yaml-'));
+    afterTest(() => rmSync(directory, { recursive: true }));
+    const path = join(directory, 'config.yml');
+    writeFileSync(path, yaml);
+
+    const factory = new Factory();
+    factory.register(new Descriptor('shop', '*', '*', '*', '1.0'), () => ({}));
+    factory.register(new Descriptor('pip-services', 'endpoint', '*', '*', '1.0'), () => ({}));
+    factory.registerAsType(new Descriptor('pip-services', 'discovery', '*', '*', '1.0'), ConfigurableDiscovery);
+
+    const container = new Container('shop');
+    container.addFactory(factory);
+    container.addFactory(new DefaultRedisLockFactory());
+    container.readConfigFromFile(context, path, new ConfigParams());
+    return container;
+}
+
+/** Collects what is written to the console until the end of the test. */
+function captureConsole(): () => string {
+    let output = '';
+    for (const method of ['log', 'info', 'warn', 'error'] as const) {
+        const mocked = mock.method(console, method, (line: string) => (output += `${line}\n`));
+        afterTest(() => mocked.mock.restore());
+    }
+    return () => output;
+}
+
+suite('Container configurations', () => {
+    for (const page of ['README.md', 'docs/toolkit.md']) {
+        const files = blocksOf(page, 'yaml').filter((block) => block.includes(':lock:'));
+        for (const [index, yaml] of files.entries()) {
+            test(`number ${index + 1} of ${page} logs an outage`, async () => {
+                const redis = await RedisServer.start();
+                const output = captureConsole();
+                const { host, port } = redis;
+                const container = createContainer(yaml.replaceAll('localhost', host).replaceAll('6379', String(port)));
+                await container.open(context);
+                afterTest(() => container.close(context));
+                assert.include(output(), 'Connected to Redis');
+
+                await redis.kill();
+                await waitFor(() => output().includes('Lost the connection to Redis'));
+            });
+        }
+    }
+});
