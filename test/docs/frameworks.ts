@@ -6,8 +6,9 @@ interface StandIn {
 }
 
 export const FRAMEWORKS: Readonly<Record<string, StandIn>> = {
-    // As in the real package, `close` does not wait for requests in flight, and each request gets a new context without
-    // a trace id. The test makes the server listen. Every request runs the service's command for order 42.
+    // As in the real package, `close` does not wait for requests in flight, and each request gets a new context, whose
+    // trace id is that of `getTraceId`. The test makes the server listen. Every request runs the service's command for
+    // order 42.
     'pip-services4-http-node': {
         code: `
             const { Context, Descriptor } = require('pip-services4-components-node');
@@ -21,11 +22,13 @@ export const FRAMEWORKS: Readonly<Record<string, StandIn>> = {
             exports.CommandableHttpController = class {
                 _dependencyResolver = { put: (name, locator) => (this[name] = locator) };
                 setReferences(references) { this.references = references; }
+                getTraceId(request) { return request.headers.trace_id; }
                 async open() {
                     const endpoint = this.references.getOneRequired(new Descriptor('*', 'endpoint', 'http', '*', '1.0'));
                     const { command } = this.references.getOneRequired(this.service).getCommandSet();
-                    endpoint.getServer().server.on('request', (_, response) => {
-                        command.action(new Context(), { getAsString: () => '42' }).then(() => response.end());
+                    endpoint.getServer().server.on('request', (request, response) => {
+                        const context = Context.fromTraceId(this.getTraceId(request));
+                        command.action(context, { getAsString: () => '42' }).then(() => response.end());
                     });
                 }
             };`,
@@ -39,6 +42,7 @@ export const FRAMEWORKS: Readonly<Record<string, StandIn>> = {
             export declare class CommandableHttpController {
                 protected _dependencyResolver: { put(name: string, locator: unknown): void };
                 constructor(baseRoute: string);
+                protected getTraceId(request: unknown): string;
             }`,
     },
     'pip-services4-rpc-node': {

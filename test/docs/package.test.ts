@@ -93,8 +93,10 @@ void lockProvider.useFactory().then(async (lock) => {
 /** The import of the `sleep` that stands in for a file's work. */
 const SLEEP_IMPORT = "import { setTimeout as sleep } from 'node:timers/promises';";
 
+/** Prints the trace id that Redis has for the holder. With --traced, the request brings a trace id of its own. */
 const INTERRUPT_CONTROLLER = `
 import { HttpEndpoint } from 'pip-services4-http-node';
+import { RedisLock } from 'pip-services4-redis-lock-node';
 import { observeShutdown, sendRequest } from './interruptedWork.js';
 import { RunningWork } from './RunningWork.js';
 
@@ -102,7 +104,13 @@ observeShutdown(RunningWork);
 const { open } = HttpEndpoint.prototype;
 HttpEndpoint.prototype.open = async function (context) {
     await open.call(this, context);
-    await sendRequest(this.getServer().server);
+    await sendRequest(this.getServer().server, process.argv.includes('--traced') ? { trace_id: 'from-client' } : {});
+};
+const { acquireLock } = RedisLock.prototype;
+RedisLock.prototype.acquireLock = async function (this: RedisLock, ...args: Parameters<typeof acquireLock>) {
+    await acquireLock.apply(this, args);
+    const [holder] = (await this.inspect(null, 'order:42')).holders;
+    console.log('Trace id:', holder && 'traceId' in holder && holder.traceId);
 };
 void import('./orders.js');
 `;
@@ -330,6 +338,12 @@ suite('Packed package', function () {
                 const output = project.node('out/interruptController.js', '--config', 'config/orders.yml');
                 assert.include(output, 'Shipped order 42\nClosing the lock\n');
                 assert.deepEqual(await server.client.keys('*'), []);
+            });
+
+            test("the toolkit page's controller stores the request's trace id with the lock, or else a new one", () => {
+                const command = ['out/interruptController.js', '--config', 'config/orders.yml'];
+                assert.match(project.node(...command), /^Trace id: [\da-f-]{36}$/m);
+                assert.include(project.node(...command, '--traced'), 'Trace id: from-client\n');
             });
 
             test('the Express recipe finishes the work of a client that has left before it closes the lock', () => {
