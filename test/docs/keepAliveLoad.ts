@@ -2,8 +2,10 @@
 import { once } from 'node:events';
 import { Agent, get } from 'node:http';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { connect } from 'node:net';
+import type { AddressInfo, Socket } from 'node:net';
 import { mock } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import type { RedisLock } from 'pip-services4-redis-lock-node';
 
 const BUSY_CLIENTS = 5;
@@ -26,12 +28,25 @@ class Client {
     }
 }
 
+/** Opens a connection, and waits until the server has accepted it and has read `data`. */
+async function connectAndSend(server: Server, data: string): Promise<Socket> {
+    const client = connect((server.address() as AddressInfo).port, '127.0.0.1');
+    client.write(data);
+    const [accepted] = (await once(server, 'connection')) as [Socket];
+    while (accepted.bytesRead < data.length) await setImmediate();
+    return client.resume();
+}
+
 /** Serves requests under a lock. Prints what each kind of client is told after the signal, and the state at exit. */
 export async function signalUnderLoad(server: Server, lock: RedisLock): Promise<void> {
     process.on('exit', () => console.log('isOpen:', lock.isOpen()));
     mock.timers.enable({ apis: ['setInterval'] });
     server.keepAliveTimeout = 0;
-    server.closeAllConnections = () => console.log('The drain timed out.');
+    const closeAllConnections = server.closeAllConnections.bind(server);
+    server.closeAllConnections = () => {
+        console.log('The drain timed out.');
+        closeAllConnections();
+    };
 
     // Resolves after the recipe's handler has run.
     const signalled = once(process, 'SIGTERM');
@@ -39,11 +54,16 @@ export async function signalUnderLoad(server: Server, lock: RedisLock): Promise<
     const respond = async ({ url = '' }: IncomingMessage, response: ServerResponse): Promise<void> => {
         if (url === '/busy' && ++inFlight === BUSY_CLIENTS) process.kill(process.pid, 'SIGTERM');
         await lock.withLock(null, 'order:42', () => (url === '/busy' ? signalled : undefined));
+        // The process can exit before this client has read its response, so the server reports that response.
+        if (url === '/half-sent') response.on('finish', () => console.log('half-sent: answered'));
         response.end();
     };
     server.on('request', (request, response) => void respond(request, response));
     await once(server.listen(0, '127.0.0.1'), 'listening');
 
+    // Like a browser's preconnect, the first connection never sends anything.
+    await connectAndSend(server, '');
+    const halfSent = await connectAndSend(server, 'GET /half-sent HTTP/1.1\r\n');
     const { port } = server.address() as AddressInfo;
     const [idle, betweenRequests] = [new Client(port), new Client(port)];
     await Promise.all([idle.request('/'), betweenRequests.request('/')]);
@@ -51,6 +71,7 @@ export async function signalUnderLoad(server: Server, lock: RedisLock): Promise<
     await signalled;
     console.log('between requests:', await betweenRequests.request('/'));
     console.log('busy:', ...new Set(await Promise.all(busy)));
-    // Only the idle connection is left.
+    // Only the idle connection, the silent connection and the half-sent request are left.
     mock.timers.tick(1000);
+    halfSent.write('Host: localhost\r\n\r\n');
 }

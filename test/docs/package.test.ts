@@ -320,9 +320,12 @@ suite('Packed package', function () {
             });
 
             for (const recipe of ['HttpEndpoint', 'HttpServer']) {
-                test(`the ${recipe} recipe answers every request under keep-alive load, and leaves no lock`, async () => {
+                test(`the ${recipe} recipe answers every request under load, waits for no silent connection, and leaves no lock`, async () => {
                     const output = project.node(`out/load${recipe}.js`);
-                    assert.strictEqual(output, 'between requests: close\nbusy: close\nisOpen: false\n');
+                    assert.strictEqual(
+                        output,
+                        'between requests: close\nbusy: close\nhalf-sent: answered\nisOpen: false\n',
+                    );
                     assert.deepEqual(await server.client.keys('*'), []);
                 });
             }
