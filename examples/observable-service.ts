@@ -10,7 +10,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import type { AddressInfo, Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { context, metrics, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
@@ -109,6 +109,9 @@ const server = createServer((request, response) => {
     void running.finally(() => runningRequests.delete(running));
 });
 
+const sockets = new Set<Socket>();
+server.on('connection', (socket) => sockets.add(socket.on('close', () => sockets.delete(socket))));
+
 async function main(): Promise<void> {
     const terminated = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
     const shutdown = new AbortController();
@@ -119,6 +122,8 @@ async function main(): Promise<void> {
     // Let the requests, the report and the leader finish their work, and only then close the lock client.
     await terminated;
     shutdown.abort();
+    // The server would wait forever for a connection that has sent nothing, such as a browser's preconnect.
+    for (const socket of sockets) if (socket.bytesRead === 0) socket.destroy();
     await Promise.all([once(server.close(), 'close'), reports, election.resign()]);
     // The server has closed, so no further request can start.
     await Promise.allSettled(runningRequests);

@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import type { AddressInfo, Socket } from 'node:net';
 import type { ApplicationException } from 'pip-services4-commons-node';
 import { Context, Descriptor } from 'pip-services4-components-node';
 import type { ConfigParams, IContext, IOpenable, IReferences } from 'pip-services4-components-node';
@@ -28,10 +28,17 @@ interface Logger {
 export class InventoryEndpoint implements IOpenable {
     readonly #server = createServer((request, response) => this.#accept(request, response));
     readonly #inFlight = new Set<Promise<void>>();
+    readonly #sockets = new Set<Socket>();
     // The container calls configure and setReferences before anything else.
     #address!: { host: string; port: number };
     #service!: InventoryService;
     #logger!: Logger;
+
+    constructor() {
+        this.#server.on('connection', (socket) => {
+            this.#sockets.add(socket.on('close', () => this.#sockets.delete(socket)));
+        });
+    }
 
     configure(config: ConfigParams): void {
         this.#address = { host: config.getAsString('connection.host'), port: config.getAsInteger('connection.port') };
@@ -54,6 +61,8 @@ export class InventoryEndpoint implements IOpenable {
 
     async close(context: IContext): Promise<void> {
         const closed = once(this.#server.close(), 'close');
+        // The server would wait forever for a connection that has sent nothing, such as a browser's preconnect.
+        for (const socket of this.#sockets) if (socket.bytesRead === 0) socket.destroy();
         this.#logger.info(context, 'Draining %d request(s)', this.#inFlight.size);
         await closed;
         // A request whose client has disconnected has no socket left, but may still hold the lock.

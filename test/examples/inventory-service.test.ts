@@ -8,6 +8,7 @@ import { Sale } from '../../examples/demo/Sale';
 import { drawTimeline } from '../../examples/demo/timeline';
 import { afterTest } from '../support/hooks';
 import { waitFor } from '../support/waitFor';
+import { connectSilently } from './connectSilently';
 
 const LOCK_KEY = `stock:${SKU}`;
 
@@ -79,6 +80,13 @@ suite('Inventory service example', () => {
                 assert.deepEqual(outcome, { status: 200, exitCode: 0, stock: 0, lockKeys: 0 });
             });
         }
+
+        test('does not wait for a connection that has sent nothing', async () => {
+            const [deployment] = await deploy(1, 'redis');
+            const [replica] = deployment.replicas as [Replica];
+            await connectSilently(/Listening on (\S+)/.exec(replica.log)?.[1] ?? assert.fail(replica.log));
+            assert.strictEqual(await replica.kill('SIGTERM'), 0);
+        });
 
         test('waits for a request whose client has disconnected', async () => {
             const outcome = await shutDownDuringOrder('SIGTERM', 'disconnects');

@@ -6,6 +6,7 @@ import { assert } from 'chai';
 import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
+import { connectSilently } from './connectSilently';
 
 /** Starts the service on a server of its own, and waits until it listens. */
 async function startService(...nodeOptions: readonly string[]) {
@@ -61,8 +62,9 @@ suite('The observable service', () => {
         assert.deepEqual(await once(service, 'exit'), [0, null]);
     });
 
-    test('finishes a transfer whose client has left before it closes the lock client', async () => {
+    test('finishes a transfer whose client has left before it closes the lock client, but waits for no silent connection', async () => {
         const { redis, service, url, output } = await startService('--require', join(__dirname, 'delayTransfer.js'));
+        await connectSilently(url);
         const client = request(`${url}/transfers/7/9`, { method: 'POST', agent: false });
         client.on('error', () => undefined).end();
         await waitFor(() => output().includes('Transferring'));
