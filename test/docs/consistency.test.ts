@@ -44,14 +44,6 @@ suite('Documentation', () => {
         assert.include(blocksOf('docs/toolkit.md', 'ts'), `// closeOnSignal.ts\n${handler}`);
     });
 
-    // package.test.ts runs the service once, for both pages.
-    test('shows the same container service in the README and on the toolkit page', () => {
-        for (const language of ['yaml', 'ts']) {
-            const [block] = blocksOf('docs/toolkit.md', language);
-            assert.include(blocksOf('README.md', language), block);
-        }
-    });
-
     test('shows only valid lock configurations', () => {
         const directory = mkdtempSync(join(tmpdir(), 'docs-yaml-'));
         afterTest(() => rmSync(directory, { recursive: true }));

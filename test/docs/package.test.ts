@@ -217,7 +217,8 @@ suite('Packed package', function () {
         const write = (name: string, [text = '']: readonly string[]): void =>
             project.write(name, text.replaceAll('localhost', server.host).replaceAll('6379', String(server.port)));
 
-        const [config = '', configWithDiscovery = '', configWithHttp = ''] = blocksOf('docs/toolkit.md', 'yaml');
+        const [, config = ''] = blocksOf('README.md', 'yaml');
+        const [configWithDiscovery = '', configWithHttp = ''] = blocksOf('docs/toolkit.md', 'yaml');
         write('config/config.yml', [config]);
         write('config/discovery.yml', [configWithDiscovery]);
         write('config/orders.yml', [configWithHttp]);
@@ -310,7 +311,7 @@ suite('Packed package', function () {
                 assert.include(project.node('out/runSnippets.js'), 'All snippets have run.');
             });
 
-            test('runs the container service of the README and the toolkit page', () => {
+            test('runs the container service of the README', () => {
                 assert.include(project.node('out/main.js'), 'Charging order 42\n');
             });
 
