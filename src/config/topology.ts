@@ -21,7 +21,8 @@ export function validateEndpoints(endpoints: readonly Endpoint[], topology: Sett
     const used = { ...first, db: first?.db ?? 0 };
     for (const name of ['usesTls', 'db', 'username', 'password'] as const) {
         const values = endpoints.map((endpoint) => endpoint[name]);
-        // A connection may leave a parameter out. But one that names database 0 has not left the database out.
+        // Each connection must either match the first one or omit the parameter. A falsy value counts as omitted,
+        // except for 0, which explicitly selects database 0.
         if (values.every((value) => value === used[name] || (!value && value !== 0))) continue;
         throw badOption('connections', `of a ${topology} must agree on TLS, the database and the credentials.`);
     }

@@ -5,8 +5,8 @@
  * version, and the lock never drives a client of another copy. Before you change that version, compare each entry with
  * the new source code.
  *
- * The parentheses after an entry name the features or failure scenarios that depend on it. If ioredis changes that
- * entry, their tests should fail.
+ * Each entry ends with the features or failure scenarios that depend on it, in parentheses. For example, "(rotated
+ * passwords)" means that the tests of password rotation should fail if ioredis changes that behaviour.
  *
  * Members that we use:
  *
@@ -50,7 +50,8 @@
  * An application's client can be of any version, and `createDriver.ts` only reads it. Besides its `options`, it reads
  * `Cluster#startupNodes`, and the selected database from `Redis#condition` or, during a reconnect, `prevCondition`.
  *
- * From Node.js, we need `_final` of a socket, and the handles below.
+ * We also rely on internals of Node.js: `socketReset.ts` replaces the `_final` method of a socket, and uses the native
+ * handle that `tcpHandleOf` returns.
  */
 import type { Socket } from 'node:net';
 
