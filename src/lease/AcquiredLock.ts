@@ -13,8 +13,9 @@ import { validateReentry } from './validateReentry';
 import type { LockTerms } from './validateReentry';
 
 /**
- * A nested call normally renews the lock unless the call's whole TTL is left. If the lock has several keys, the call
- * skips the renewal as long as this fraction of its TTL is left.
+ * A nested call normally renews the lock, so that the lock lasts for the call's whole TTL. If the lock has several
+ * keys, this fraction of the TTL is enough. For example, a call with a TTL of 30 s sends no renewal if the lock still
+ * lasts for 27 s.
  *
  * A renewal sends one request for each key of the lock. If every nested call renewed, a loop that makes one nested call
  * for each of 1,000 keys would send a million requests.

@@ -23,11 +23,11 @@ interface HoldLimit {
     isReached: boolean;
 }
 
-/** The state of `renewDeadline`. */
+/** The state of the option `renewDeadline`, which ends a lease early if no renewal succeeds within that time. */
 interface RenewLimit {
     /** The TTL of the grant. */
     readonly ttl: number;
-    /** The TTL minus `renewDeadline`: how long before the expiry of its keys the lease ends. */
+    /** The TTL minus `renewDeadline`. The lease ends this many milliseconds before its keys expire. */
     readonly margin: number;
     readonly deadline: Deadline;
 }

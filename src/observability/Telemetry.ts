@@ -230,7 +230,8 @@ export class Telemetry {
 
     acquireFailed(measurement: Measurement | undefined, error: unknown): void {
         const outcome = measurement?.endWithError(error);
-        // A cancellation is the caller's decision, and a full queue is deliberate load shedding. Neither is an error.
+        // The outcomes `aborted` and `queue_full` do not count as errors. A cancellation is the caller's decision, and a
+        // full queue is deliberate load shedding.
         if (outcome === 'aborted') this.count('acquire.aborted');
         if (outcome === 'failed' || outcome === 'timeout') this.count('acquire.exec_errors');
         if (outcome === 'timeout') this.count('acquire.timeout');

@@ -14,7 +14,10 @@ import type { Release } from '../LockStore';
  */
 const MAX_REPLICATION_LAG_MS = 5000;
 
-/** How many delivered releases are remembered. This limits how many a very busy client stores and repeats. */
+/**
+ * A failover can undo a release that Redis has already confirmed, so the client remembers its latest releases and sends
+ * them again after a failover. It remembers at most this many, which limits the cost for a very busy client.
+ */
 const RECENT_RELEASE_COUNT = 1000;
 
 /** A request other than a release: an acquire, a transfer, a renewal or an inspection. */

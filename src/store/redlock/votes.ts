@@ -39,8 +39,8 @@ export interface Ballot<Node, Reply> {
     /** The nodes whose votes are awaited even if the outcome is already decided. */
     readonly requiredNodes?: readonly Node[];
     /**
-     * Whether a node is probably down. Once a majority has voted yes or no, the vote of such a node is not awaited,
-     * even if it could break a tie.
+     * Whether a node is probably down. Its vote is not awaited once a majority of the nodes has replied. For example,
+     * with three nodes, one yes and one no end the ballot if the third node is probably down.
      */
     hasFailed?(node: Node): boolean;
 }
