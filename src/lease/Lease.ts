@@ -81,7 +81,7 @@ export interface Lease extends IContext, AsyncDisposable {
      * critical writes with {@link Lease.fencingToken}.
      *
      * @throws ConflictException `LOCK_LOST`
-     * @throws InvalidStateException `CLOSED` if closing the component released the lease
+     * @throws InvalidStateException `CLOSED` if `close` released a lease from `acquire`, `tryAcquire` or `resume`
      */
     readonly assertHeld: () => void;
 
