@@ -5,7 +5,7 @@ import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
-import { Cli, UNREACHABLE_URI, uriOf } from './Cli';
+import { Cli, UNREACHABLE_URI, uriOf, writeConfig } from './Cli';
 import type { CliOptions } from './Cli';
 
 /** Short enough that a renewal, and with it the discovery of a loss, comes within a second. */
@@ -204,10 +204,38 @@ suite('redis-lock run', () => {
             const lateServer = await RedisServer.start();
             await lateServer.kill();
             const cli = runAt(uriOf(lateServer), ...LONG_TIMEOUT, ...SHORT_CONNECT_TIMEOUT);
-            // The notice comes after 1 s, so the first attempt to connect has failed by then.
-            await waitFor(() => cli.stderr !== '');
+            // The notice comes when `options.connect_timeout` has passed.
+            await waitFor(() => cli.stderr, NOTICE);
             await lateServer.restart();
-            assert.deepEqual(await cli.result(), { stdout: 'ran\n', stderr: NOTICE, exitCode: 0 });
+            assert.include(await cli.result(), { stdout: 'ran\n', exitCode: 0 });
+        });
+
+        test('says that it waits for the lock once Redis has become available', async () => {
+            await holdElsewhere('job');
+            afterTest(() => server.client.del('job'));
+            server.pause();
+            const cli = runAt(uriOf(server), ...LONG_TIMEOUT, ...SHORT_CONNECT_TIMEOUT);
+            await waitFor(() => cli.stderr, NOTICE);
+            server.resume();
+            await waitFor(() => cli.stderr.startsWith(`${NOTICE}redis-lock: Waiting for lock "job".`));
+        });
+
+        test('does not report Redis as unavailable while a Redlock opens without one of its nodes', async () => {
+            const silentNode = await RedisServer.start();
+            silentNode.pause();
+            const nodes = [server, await RedisServer.start(), silentNode];
+            const config = writeConfig(
+                JSON.stringify([
+                    {
+                        descriptor: 'pip-services:lock:redis:default:1.0',
+                        connections: nodes.map((node) => ({ uri: uriOf(node) })),
+                        options: { topology: 'redlock', grace_period: 0, connect_timeout: 300_000 },
+                    },
+                ]),
+            );
+            const { stdout, stderr } = await runAt('', '--config', config, ...LONG_TIMEOUT).result();
+            assert.strictEqual(stdout, 'ran\n');
+            assert.notInclude(stderr, NOTICE);
         });
 
         test('exits with 69 when --timeout elapses', async () => {
