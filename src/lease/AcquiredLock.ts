@@ -30,6 +30,7 @@ export interface AttachedLease {
     readonly ttl: number;
     readonly autoRenew: boolean;
     readonly isAffectedByClose: boolean;
+    readonly releaseResult: Promise<boolean> | undefined;
     releaseDirectly(): Promise<boolean>;
     abortWith(reason: Error): void;
     onClosing(): void;
@@ -184,10 +185,19 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
     /**
      * Removes a lease, and releases the lock if it was the last one.
      *
+     * @param onRemoval called just before the lease is removed, but after an expiry has aborted its signal
      * @returns whether the lock was held until now
      */
-    async removeLease(lease: Handle): Promise<boolean> {
-        if (this.isLost()) {
+    removeLease(lease: Handle, onRemoval: () => void): Promise<boolean> {
+        this.checkExpiry();
+        // `checkExpiry` may have aborted the lease's signal, and an abort listener may have released the lease.
+        if (lease.releaseResult !== undefined) return lease.releaseResult;
+        onRemoval();
+        return this.#removeAndRelease(lease);
+    }
+
+    async #removeAndRelease(lease: Handle): Promise<boolean> {
+        if (this.#loss !== undefined) {
             lease.onReleaseFoundLoss();
             this.#reportLossOnce(lease);
         }

@@ -35,6 +35,26 @@ suite('A lease ends before its keys can have another holder', () => {
         };
     }
 
+    test('a lease is released once, whenever it expires during a release that its abort listener repeats', async () => {
+        const startedAt = realTime.monotonicNow();
+        let readsUntilExpiry = Infinity;
+        stubTime({
+            monotonicNow: () => {
+                if (readsUntilExpiry-- === 0) elapsedMs += TTL_MS;
+                return startedAt + elapsedMs;
+            },
+        });
+        for (let reads = 0; reads < 5; reads++) {
+            const lease = await lock.acquire(null, `key:${reads}`);
+            let repeatedRelease: Promise<boolean> | undefined;
+            lease.signal.addEventListener('abort', () => void (repeatedRelease = lease.release()));
+            readsUntilExpiry = reads;
+            assert.strictEqual(lease.release(), repeatedRelease, `after ${reads} readings of the clock`);
+            readsUntilExpiry = Infinity;
+            await repeatedRelease;
+        }
+    });
+
     test('a renewal counts from its request, not from its reply', async () => {
         const lease = await lock.acquire(null, 'key');
         elapsedMs += 5000;
