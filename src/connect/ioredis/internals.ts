@@ -18,8 +18,8 @@
  * - `Cluster#delayUntilReady` calls back when a connection attempt has read the slot map, or has failed (opening
  *   while a primary is down).
  * - `Cluster#startupNodes` can be replaced. Each connection attempt reads it before the `connecting` event, and reads
- *   `enableReadyCheck` after that event. It passes each host name to `options.dnsLookup` before that event, whereas it
- *   leaves the host names of the slot map to the socket (a dead seed).
+ *   `enableReadyCheck` after that event. Unless it uses SRV records, it passes each host name to `options.dnsLookup`
+ *   before that event. It leaves the host names of the slot map to the socket (a dead seed).
  *
  * Methods that we replace, and which ioredis must therefore keep calling:
  *

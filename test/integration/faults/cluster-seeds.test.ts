@@ -117,6 +117,23 @@ suite('A Cluster whose only seed has died, while another node answers CLUSTERDOW
         await assertLocksOn(successor, lock);
     });
 
+    test('is left for a new Cluster that is found through SRV records and a custom dnsLookup', async () => {
+        const original = new Cluster([{ host: 'service.invalid' }], {
+            lazyConnect: true,
+            useSRVRecords: true,
+            resolveSrv: (_hostname, callback) =>
+                setImmediate(callback, null, [{ name: 'node.invalid', port: proxy.port, priority: 1, weight: 1 }]),
+            dnsLookup: (_hostname, callback) => callback(null, proxy.host),
+        });
+        const [lock, successor] = await Promise.all([openLock(PATIENT, original), startNode(ALL_SLOTS)]);
+        await killSeed(lock);
+        await waitForFailedAttempts();
+
+        proxy.redirect(successor.port);
+
+        await assertLocksOn(successor, lock);
+    });
+
     /** Opens a lock that knows the survivor by this host, and returns it with the Cluster client that it uses. */
     async function openRecordedLock(host: string): Promise<[RedisLock, Cluster]> {
         const natMap = { [`${survivor.host}:${survivor.port}`]: { host, port: survivor.port } };
