@@ -204,7 +204,7 @@ suite('redis-lock run', () => {
             const lateServer = await RedisServer.start();
             await lateServer.kill();
             const cli = runAt(uriOf(lateServer), ...LONG_TIMEOUT, ...SHORT_CONNECT_TIMEOUT);
-            // The notice comes when `options.connect_timeout` has passed.
+            // The notice comes after `options.connect_timeout`, so the first attempt to connect has failed by then.
             await waitFor(() => cli.stderr, NOTICE);
             await lateServer.restart();
             assert.include(await cli.result(), { stdout: 'ran\n', exitCode: 0 });
