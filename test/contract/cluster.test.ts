@@ -297,6 +297,16 @@ suite('Cluster', () => {
             [primary, replica] = [replica, primary];
         }
 
+        /**
+         * A node can hear that the old primary has become a replica before it hears from the new primary. Until then,
+         * the node knows no owner for the slot, and answers CLUSTERDOWN.
+         */
+        async function allNodesRedirectToThePrimary(): Promise<boolean> {
+            const others = cluster.servers.filter((server) => server !== primary);
+            const replies = await Promise.all(others.map(({ client }) => client.exists('key').catch(String)));
+            return replies.every((reply) => String(reply).endsWith(`:${primary.port}`));
+        }
+
         async function takeOver(): Promise<void> {
             [primary, replica] = [replica, primary];
             await primary.client.cluster('FAILOVER', 'TAKEOVER');
@@ -313,6 +323,7 @@ suite('Cluster', () => {
             const lock = await open({ 'options.command_timeout': 60_000 });
             assert.isTrue(await lock.tryAcquireLock(null, '{key}:before', 30_000));
             await failOverAsPlanned();
+            await waitFor(allNodesRedirectToThePrimary);
             assert.isTrue(await lock.tryAcquireLock(null, '{key}:after', 30_000));
         });
 
