@@ -101,6 +101,13 @@ export class ConnectionObserver implements StoreListener {
         this.#session.telemetry.log('warn', null, message, address, required, this.#session.settings.replicas);
     }
 
+    onClusterReplaced(address: string): void {
+        const message =
+            'The seeds at %s lead to a new Cluster, and the previous Cluster is gone. ' +
+            'This client now takes its locks in the new Cluster.';
+        this.#reportIfOpened(() => this.#session.telemetry.log('warn', null, message, address));
+    }
+
     onResetUnavailable(): void {
         const message =
             'This runtime cannot reset a TLS connection. After a network fault, a request can therefore reach Redis ' +

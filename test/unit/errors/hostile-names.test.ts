@@ -108,10 +108,10 @@ const ERRORS: readonly (readonly [title: string, names: readonly string[], creat
 /** Returns the answer to every question that the package asks about an error. */
 function answersFor(error: Error): unknown[] {
     const { failureKind, isConnectionClosed, isKeyForbidden, isKeyUnreadable, isReadOnlyReply } = failures;
-    const { isClusterDownReply, isUnexplainedDisconnect, wasRefusedUnexecuted } = failures;
+    const { isBusyReply, isClusterDownReply, isUnexplainedDisconnect, wasRefusedUnexecuted } = failures;
     const questions = [failureKind, isConnectionClosed, isKeyForbidden, isKeyUnreadable, isReadOnlyReply];
-    return [...questions, isClusterDownReply, isUnexplainedDisconnect, wasRefusedUnexecuted].map((question) =>
-        question(error),
+    return [...questions, isBusyReply, isClusterDownReply, isUnexplainedDisconnect, wasRefusedUnexecuted].map(
+        (question) => question(error),
     );
 }
 
