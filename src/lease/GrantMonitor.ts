@@ -37,7 +37,7 @@ interface RenewLimit {
  *
  * There are two deadlines, and the grant ends at the earlier one:
  *
- * - The expiry is the inherited {@link Deadline}. Until then, the store has the keys.
+ * - The expiry is the moment until which the store has the keys.
  * - The renew deadline exists if the call has set `renewDeadline`. It normally precedes the expiry by a fixed margin.
  *   For example, a TTL of 30 s and a `renewDeadline` of 20 s give a margin of 10 s.
  *
@@ -47,7 +47,8 @@ interface RenewLimit {
  *
  * The watchdog is a timer that fires when an automatic renewal is due, or at the deadline.
  */
-export class GrantMonitor extends Deadline {
+export class GrantMonitor {
+    readonly #expiry = new Deadline();
     readonly #onWatchdog: () => void;
     readonly #renewLimit: RenewLimit | undefined;
     #isStopped = false;
@@ -69,7 +70,6 @@ export class GrantMonitor extends Deadline {
      * returns a cause, and then call {@link GrantMonitor.runAutomaticRenewal}.
      */
     constructor(ttl: number, renewDeadline: number, onWatchdog: () => void) {
-        super();
         this.#onWatchdog = onWatchdog;
         if (renewDeadline < ttl) this.#renewLimit = { ttl, margin: ttl - renewDeadline, deadline: new Deadline() };
     }
@@ -89,13 +89,13 @@ export class GrantMonitor extends Deadline {
     }
 
     /** The time until the deadline, or 0 if it has passed or the monitor has been stopped. */
-    override remaining(): number {
+    remaining(): number {
         return this.#isStopped ? 0 : Math.min(this.untilExpiry(), this.#untilRenewDeadline());
     }
 
     /** The time until just before the keys can expire in the store, even if the monitor has been stopped. */
     untilExpiry(): number {
-        return super.remaining();
+        return this.#expiry.remaining();
     }
 
     /** The time until the end of `maxHoldTime`, or Infinity. */
@@ -140,7 +140,7 @@ export class GrantMonitor extends Deadline {
 
     /** Sets the deadline after the store has granted the first key. */
     confirmGrant(sentAt: Instant, ttl: number): void {
-        this.extend(sentAt, ttl);
+        this.#expiry.extend(sentAt, ttl);
         this.#renewLimit?.deadline.extend(sentAt, ttl, this.margin);
     }
 
@@ -164,7 +164,7 @@ export class GrantMonitor extends Deadline {
         // holder. For example, the key expires, another client acquires it, and Redis then restarts without its data.
         // During `options.grace_period`, a delayed renewal recreates the missing key, and so reports success.
         if (this.remaining() === 0) return false;
-        this.extend(sentAt, ttl);
+        this.#expiry.extend(sentAt, ttl);
         this.#renewLimit?.deadline.extend(sentAt, requestedTtl, this.margin);
         if (this.#holdLimit !== undefined && ttl < requestedTtl) this.#holdLimit.isReached = true;
         return true;
