@@ -44,11 +44,16 @@ function loadEdited(copy: Copy, original: RegExp, replacement: string): typeof I
     return modules as typeof Ioredis & typeof Package;
 }
 
-function open({ RedisLock }: typeof Package, settings: Settings, client?: Package.IoredisClient): Promise<void> {
+async function open(
+    { RedisLock }: typeof Package,
+    settings: Settings,
+    client?: Package.IoredisClient,
+): Promise<Package.RedisLock> {
     const lock = new RedisLock(client);
     lock.configure(toConfig(settings));
     afterTest(() => lock.close(null));
-    return lock.open(null);
+    await lock.open(null);
+    return lock;
 }
 
 suite('An update of ioredis', () => {
@@ -91,7 +96,9 @@ suite('An update of ioredis', () => {
 
     test("the lock works whatever else the application's ioredis changes", async () => {
         const modules = loadEdited('ioredis5', /\b(commandQueue|sendCommand)\b/g, '$1Renamed');
-        await open(modules, {}, new modules.Redis(redis.port, { lazyConnect: true }));
+        const lock = await open(modules, {}, new modules.Redis(redis.port, { lazyConnect: true }));
+        assert.strictEqual(await lock.withLock(null, 'key', () => redis.client.exists('key')), 1);
+        assert.strictEqual(await redis.client.exists('key'), 0);
     });
 
     test('a Sentinel is reached through TLS even if ioredis no longer calls connectToSentinel', async () => {
