@@ -12,7 +12,8 @@ export type Cleanup = () => unknown;
  *
  * Write the callback in one of two ways:
  *
- * - Keep working until `lease.signal` aborts. To run several loops, return `Promise.all([...loops])`.
+ * - Keep working until `lease.signal` aborts. If you run several loops, wait for all of them, even after one has
+ *   thrown. A plain `Promise.all` does not wait: see "Run several loops" in docs/recipes.md.
  * - Start the work, and return a {@link Cleanup} function that stops it.
  *
  * Await all work in the callback or in its cleanup. Work that is not awaited can outlast the term, and overlap with the

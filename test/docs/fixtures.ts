@@ -29,6 +29,7 @@ export const mailer = { sendReminder: workOn };
 export const orders = { load: workOn, ship: workOn, cancel: workOn };
 export const reports = { prepare: work, export: work };
 export const scheduler = { runDueJobs: (signal: AbortSignal) => work({ signal }) };
+export const outbox = scheduler;
 
 export const payments = {
     charge: (order: { id: number }) => workOn(order.id),

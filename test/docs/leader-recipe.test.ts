@@ -1,13 +1,13 @@
-/** Runs the leader election recipe as printed, with a job that is still running when the leader resigns. */
+/** Runs the leader election recipes as printed, with a job that is still running when the term ends. */
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
-import type { RedisLock } from '../../src';
+import type { Election, RedisLock } from '../../src';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 import { blocksOf } from './pages';
-import { runRecipe } from './runRecipe';
+import { recipeWith, runRecipe } from './runRecipe';
 
 type Job = (signal: AbortSignal) => Promise<void>;
 
@@ -46,4 +46,45 @@ suite('The leader election recipe', () => {
             assert.strictEqual(await server.client.exists('scheduler'), 0);
         });
     }
+});
+
+suite('The recipe for several loops', () => {
+    const KEY = 'background-jobs';
+    let lock: RedisLock;
+    let errors: string[];
+    let holdersAtEnd: number | undefined;
+
+    setup(async () => {
+        lock = await openLock((await RedisServer.start()).settings);
+        [errors, holdersAtEnd] = [[], undefined];
+        lock.setLogger({ info: () => undefined, warn: () => undefined, error: (message) => errors.push(message) });
+    });
+
+    /** Runs `otherJob` beside a slow job, which ends only some time after it has been told to stop. */
+    async function campaign(otherJob: Job): Promise<Election> {
+        const slowJob: Job = async (signal) => {
+            await once(signal, 'abort');
+            // A release that did not wait for the job would precede the second request on this connection.
+            await lock.inspect(null, KEY);
+            holdersAtEnd ??= (await lock.inspect(null, KEY)).holders.length;
+        };
+        const workers = { scheduler: { runDueJobs: slowJob }, outbox: { runDueJobs: otherJob } };
+        const scope = { ...workers, lock, context: null, sleep };
+        return (await runRecipe(`${recipeWith(KEY)} return election;`, scope)) as Election;
+    }
+
+    test("holds the lock until the end of one loop's job, if the leader resigns while the other loop sleeps", async () => {
+        const election = await campaign(() => Promise.resolve());
+        await waitFor(() => election.isLeader);
+        await election.resign();
+        assert.deepEqual({ holdersAtEnd, errors }, { holdersAtEnd: 1, errors: [] });
+    });
+
+    test('stops the other loop and waits for it, and then reports the error of a loop that has died', async () => {
+        const election = await campaign(() => Promise.reject(new Error('The job failed.')));
+        await waitFor(() => errors.length > 0);
+        await election.resign();
+        assert.strictEqual(holdersAtEnd, 1);
+        assert.include(errors[0], 'The job failed.');
+    });
 });
