@@ -58,6 +58,8 @@ export interface Lease extends IContext, AsyncDisposable {
      * - `LOCK_LOST`: the lease has expired or been lost.
      * - `CLOSED`: the component is closing.
      * - `LOCK_ABORTED`: the lease has been released, or the leader has resigned.
+     *
+     * If a response or a stream uses this signal, finish reading it before the release, which would cancel it.
      */
     readonly signal: AbortSignal;
 
