@@ -175,6 +175,8 @@ suite('Job recipes', () => {
         let jobs: Job[];
         let completedJobs: Set<string>;
         let refusals: number;
+        /** How many workers have crashed during the first job. */
+        let crashes: number;
 
         /** Like BullMQ, it returns the unfinished job with the same deduplication id, or else a new job. */
         function add(_name: string, data: object, { jobId, deduplication }: JobOptions): Job {
@@ -195,7 +197,8 @@ suite('Job recipes', () => {
             class Worker {
                 readonly attempt: unknown;
 
-                constructor(_queue: string, processor: (job?: Job) => unknown) {
+                constructor(_queue: string, processor: (job?: Job) => unknown, { maxStalledCount = 1 }) {
+                    if (crashes > maxStalledCount) throw new Error('The job has stalled too often.');
                     this.attempt = processor(jobs[0]);
                 }
             }
@@ -204,7 +207,7 @@ suite('Job recipes', () => {
         }
 
         setup(async () => {
-            [jobs, completedJobs, refusals] = [[], new Set(), 0];
+            [jobs, completedJobs, refusals, crashes] = [[], new Set(), 0, 0];
             await request();
         });
 
@@ -254,6 +257,12 @@ suite('Job recipes', () => {
             assert.strictEqual(runs, 0);
             await redis.client.del(KEY);
             await retry;
+            assert.strictEqual(runs, 1);
+        });
+
+        test('gets its fifth attempt after four crashes', async () => {
+            crashes = 4;
+            await deliver(lock);
             assert.strictEqual(runs, 1);
         });
 
