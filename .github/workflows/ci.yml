@@ -99,6 +99,14 @@ jobs:
             - run: npm run build
             - run: npm run test:compiled
 
+    alerts:
+        runs-on: ubuntu-latest
+        timeout-minutes: 10
+        steps:
+            - uses: actions/checkout@v5
+            - run: sudo apt-get update && sudo apt-get install -y prometheus
+            - run: promtool test rules test/docs/alerts.yml
+
     chaos:
         runs-on: ubuntu-latest
         timeout-minutes: 30
