@@ -23,7 +23,7 @@ interface HoldLimit {
     isReached: boolean;
 }
 
-/** The state of the option `renewDeadline`, which ends a lease early if no renewal succeeds within that time. */
+/** The state of the option `renewDeadline` (see {@link GrantMonitor}). */
 interface RenewLimit {
     /** The TTL of the grant. */
     readonly ttl: number;
