@@ -16,7 +16,7 @@ import { redisBinary } from './redisBinary';
  * holds open, and kills the server when that pipe closes. No server can therefore outlive the tests, even if it is
  * paused or the test process is killed. $0 is the server's data directory.
  */
-const LAUNCH_SCRIPT = `
+export const LAUNCH_SCRIPT = `
     exec 3<&0
     { trap '' HUP INT TERM; read -r _ <&3; kill -9 $$; rm -rf "$0"; } >/dev/null 2>&1 &
     exec "$@" </dev/null 3<&-`;

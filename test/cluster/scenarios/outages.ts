@@ -1,0 +1,70 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { TAGS } from '../keys';
+import { all, until } from '../steps';
+import { allNodes, allPrimaries, firstPrimary } from './common';
+import type { Scenarios } from './Scenario';
+
+/** Nodes fail or refuse the clients, and keep their addresses. */
+export const OUTAGES: Scenarios = {
+    'twelve-seeds-wrong-password': {
+        replicas: 9,
+        seeds: allNodes,
+        password: 'ours',
+        activity: 'busy',
+        maxFaultConnectRate: 19,
+        async fault({ ours, clients }) {
+            await all(ours.running, (node) => node.call('config set requirepass changed'));
+            await all(ours.running, (node) => node.dropConnections());
+            await until('a node has rejected the password', async () =>
+                (await all(ours.running, (node) => node.says('info errorstats', 'WRONGPASS'))).includes(true),
+            );
+            await sleep(6000);
+            await until('every client has had an error', () => clients.every(({ errors }) => errors.length > 0));
+            await all(ours.running, (node) => node.call('config set requirepass ours'));
+        },
+    },
+    'primary-killed': {
+        replicas: 1,
+        seeds: firstPrimary,
+        async fault({ ours, first }) {
+            await first.kill();
+            await ours.waitForPromotion(ours.replica(0));
+        },
+    },
+    'primary-restarts': {
+        async fault({ first, second }) {
+            await first.kill();
+            await second.waitForState('fail');
+            await sleep(1500);
+            await first.start();
+        },
+    },
+    'primary-frozen': {
+        replicas: 1,
+        async fault({ ours, first }) {
+            await first.freeze();
+            await ours.waitForPromotion(ours.replica(0));
+        },
+    },
+    'primary-in-minority': {
+        replicas: 1,
+        relayed: 'bus',
+        async fault({ ours, first }) {
+            await ours.cutOff(first);
+            await ours.waitForPromotion(ours.replica(0));
+        },
+    },
+    // Replies are still in flight when no node accepts the connection for a new slot map.
+    'primary-restarts-others-full': {
+        seeds: allPrimaries,
+        relayed: 'clients',
+        latencyMs: 20,
+        async fault(world) {
+            const { first, second, third } = world;
+            await all([first, second], (node) => node.refuseConnections());
+            await Promise.all([world.burst(TAGS[2], 1500), sleep(300).then(() => third.kill())]);
+            await all([first, second], (node) => node.acceptConnections());
+            await third.start();
+        },
+    },
+};
