@@ -115,7 +115,7 @@ export class Client {
         return (await this.#attempt(this.#newKey(tag), 0)) === 'granted';
     }
 
-    /** Whether this client promptly gets the locks that another releases. Only a long `retry_timeout` rules out polling. */
+    /** Whether this client promptly gets a lock that another releases. A long `retry_timeout` must prevent polling. */
     isNotifiedBy(holder: Client): Promise<boolean> {
         return every(TAGS, async (tag) => {
             const key = this.#newKey(tag);

@@ -10,6 +10,7 @@ export interface Result {
     /** That of the slowest client, if all have recovered. */
     readonly recoveryMs?: number;
     readonly meanConnectRate?: number;
+    readonly isOverloaded?: boolean;
 }
 
 /** Connection attempts per second and client. */
@@ -43,6 +44,8 @@ export function judge(clients: readonly Client[], rates: ConnectRates, maxFaultC
 
 export function summarize(results: readonly (Result & { readonly name: string })[]): string {
     const parts = [`${results.filter(({ status }) => status === 'ok').length} of ${results.length} scenarios hold`];
+    const overloaded = results.filter(({ isOverloaded }) => isOverloaded).length;
+    if (overloaded > 0) parts.push(`${overloaded} OVERLOADED`);
     const recoveries = results.flatMap(({ recoveryMs }) => recoveryMs ?? []).sort((a, b) => a - b);
     const median = recoveries[Math.floor(recoveries.length / 2)];
     if (median !== undefined) parts.push(`median recovery ${seconds(median)}`);

@@ -9,13 +9,16 @@
  *
  *   REDIS_SERVER  the server binary
  *   UNDER_TEST    the directory of another build of this package, which is tested instead of this one
- *   JOBS          how many scenarios run side by side (default 8)
+ *   JOBS          how many scenarios run side by side (default 6)
  *   PATIENCE      how many seconds a client may take to recover (default 12)
  *   VERBOSE       if set, adds a line for each client
  *
  * Each scenario has its own process, loopback subnet and Cluster, and eight clients. Once the Cluster is healthy again,
  * each client is exercised and gets a verdict (see Client.ts). A scenario holds if all clients recover without opening
  * too many connections. Its recovery time is that of its slowest client, and connection rates are per client.
+ *
+ * A line that says OVERLOADED comes from a process that was short of CPU. Its recovery is then too slow, and its
+ * connection rates are too low. Repeat that scenario with fewer JOBS.
  *
  * The exit code is 1 if a scenario fails, and 2 if one could not be set up. Some failures depend on which node a client
  * happens to ask, so repeat a pass before you rely on it.
@@ -53,7 +56,8 @@ async function runInWorker(name: string, env: NodeJS.ProcessEnv): Promise<Result
     await once(worker, 'close');
     const result: Result = results[0] ?? { status: 'SETUP', text: 'The process has ended without a result.' };
     const duration = seconds(performance.now() - startedAt);
-    console.log(`${result.status.padEnd(5)} ${name.padEnd(29)} [${duration.padStart(5)}] ${result.text}`);
+    const warning = result.isOverloaded ? 'OVERLOADED; ' : '';
+    console.log(`${result.status.padEnd(5)} ${name.padEnd(29)} [${duration.padStart(5)}] ${warning}${result.text}`);
     return result;
 }
 
@@ -72,7 +76,7 @@ async function main(): Promise<void> {
     if (process.platform !== 'linux') {
         throw new Error('The Cluster matrix requires Linux, because each node needs its own address in 127.0.0.0/8.');
     }
-    const jobs = Number(process.env['JOBS'] ?? 8);
+    const jobs = Number(process.env['JOBS'] ?? 6);
     if (!Number.isInteger(jobs) || jobs < 1) throw new Error('JOBS must be a positive integer.');
 
     // With NODE_EXTRA_CA_CERTS, each worker would parse all trusted certificates at its start.

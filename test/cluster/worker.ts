@@ -1,5 +1,6 @@
 /** The process that runs one scenario, and sends the result to run.ts. Its servers die when it exits. */
 import assert from 'node:assert';
+import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
 import { Client, HANG_MS, PATIENCE_MS } from './Client';
@@ -16,6 +17,10 @@ const WARM_UP_MS = 700;
 /** The margin lets a client that recovers at the last moment complete its rounds. */
 const RECOVERY_TIMEOUT_MS = Math.max(PATIENCE_MS, HANG_MS) + 1500;
 const SCENARIO_TIMEOUT_MS = 90_000 + RECOVERY_TIMEOUT_MS;
+/** The process counts as overloaded if the 99th percentile of its event loop delay is above this. */
+const MAX_LOOP_DELAY_MS = 300;
+
+const loopDelay = monitorEventLoopDelay({ resolution: 20 });
 
 async function runScenario(scenario: Scenario): Promise<Result> {
     const world = await World.start(scenario);
@@ -57,9 +62,11 @@ function connectRates(times: readonly number[], faultAt: number, healedAt: numbe
 }
 
 function finish(result: Result): void {
-    process.send?.(result, () => process.exit());
+    const isOverloaded = loopDelay.percentile(99) / 1e6 > MAX_LOOP_DELAY_MS;
+    process.send?.({ ...result, isOverloaded }, () => process.exit());
 }
 
+loopDelay.enable();
 process.on('disconnect', () => process.exit());
 process.on('uncaughtException', (error) => finish({ status: 'FAIL', text: `UNCAUGHT ${inspect(error)}` }));
 setTimeout(() => finish({ status: 'SETUP', text: 'The scenario has timed out.' }), SCENARIO_TIMEOUT_MS);
