@@ -107,6 +107,18 @@ jobs:
             - run: sudo apt-get update && sudo apt-get install -y prometheus
             - run: promtool test rules test/docs/alerts.yml
 
+    cluster:
+        runs-on: ubuntu-latest
+        timeout-minutes: 20
+        steps:
+            - uses: actions/checkout@v5
+            - uses: actions/setup-node@v5
+              with:
+                  node-version: '24'
+                  cache: npm
+            - run: npm ci
+            - run: npm run test:cluster
+
     chaos:
         runs-on: ubuntu-latest
         timeout-minutes: 30
