@@ -460,4 +460,34 @@ suite('Reentrancy', () => {
             assert.notMatch((await assertRejects(rival.acquire(null, 'key', { timeout: 10 }))).message, hint);
         });
     });
+
+    suite('with a context that forwards to its own lease', () => {
+        let lease: Lease | undefined;
+        let context: LockContext;
+
+        setup(async () => {
+            lease = undefined;
+            let lookups = 0;
+            context = {
+                get: (key: string) => {
+                    assert.isBelow(++lookups, 1000, 'the search does not end');
+                    if (key === 'user') return 'alice';
+                    return lease?.get(key === 'alias' ? 'user' : key);
+                },
+            };
+            lease = await lock.acquire(context, 'key');
+        });
+
+        test('a call locks a second key, and re-enters the first', async () => {
+            assert.isNotNull(await lock.tryAcquire(context, 'second'));
+            assert.strictEqual((await lock.tryAcquire(context, 'key'))?.holderId, lease?.holderId);
+        });
+
+        test('lease.get ends the cycle, and still finds the values of the context', () => {
+            assert.deepEqual(
+                ['missing', 'alias', 'user'].map((key) => lease?.get(key)),
+                [undefined, 'alice', 'alice'],
+            );
+        });
+    });
 });
