@@ -7,6 +7,7 @@ import { assertRejects } from '../../support/assertRejects';
 import { blockEventLoop, Gate } from '../../support/eventLoop';
 import { afterTest } from '../../support/hooks';
 import { openLock } from '../../support/locks';
+import { waitForWaiters } from '../../support/lockState';
 import { RedisServer } from '../../support/RedisServer';
 import { waitFor } from '../../support/waitFor';
 
@@ -488,6 +489,42 @@ suite('Reentrancy', () => {
                 ['missing', 'alias', 'user'].map((key) => lease?.get(key)),
                 [undefined, 'alice', 'alice'],
             );
+        });
+    });
+
+    test('a context that inherits from a lease re-enters', async () => {
+        const lease = await lock.acquire(null, 'key');
+        assert.strictEqual((await lock.tryAcquire(Object.create(lease) as Lease, 'key'))?.holderId, lease.holderId);
+    });
+
+    suite('with a context that begins to throw', () => {
+        test('close still ends the waiting calls', async () => {
+            await rival.acquire(null, 'key');
+            const context = { get: (): unknown => undefined };
+            const calls = [context, null].map((caller) =>
+                assertRejects(lock.acquire(caller, 'key', { timeout: Infinity }), 'CLOSED'),
+            );
+            await waitForWaiters(rival, 'key', 2);
+            context.get = () => assert.fail('the request has ended');
+            await lock.close(null);
+            await Promise.all(calls);
+        });
+
+        test('its lease can still be released', async () => {
+            const { proxy, revoke } = Proxy.revocable(new Context(), {});
+            const lease = await lock.acquire(proxy, 'key');
+            revoke();
+            assert.isTrue(await lease.release());
+        });
+
+        test("another caller's releaseLock still works", async () => {
+            const { proxy, revoke } = Proxy.revocable(new Context(), {});
+            await lock.acquireLock(proxy, 'key', TTL_MS);
+            revoke();
+            await redis.client.del('key');
+            await lock.acquireLock(Context.fromTraceId('other'), 'key', TTL_MS);
+            await lock.releaseLock(Context.fromTraceId('other'), 'key');
+            assert.isTrue(await isFree());
         });
     });
 });
