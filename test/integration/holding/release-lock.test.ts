@@ -5,7 +5,7 @@ import type { LockContext, RedisLock } from '../../../src';
 import { assertRejects } from '../../support/assertRejects';
 import { openLock } from '../../support/locks';
 import { RedisServer } from '../../support/RedisServer';
-import { captureProcessWarnings } from '../../support/telemetry';
+import { captureProcessWarnings, openObservedLock, TelemetryRecorder } from '../../support/telemetry';
 
 const TTL_MS = 20_000;
 const SHORT_TTL_MS = 200;
@@ -173,5 +173,32 @@ suite('releaseLock', () => {
                 assert.isTrue(await releaseFrees(null));
             }
         });
+    });
+
+    async function contextThatUsedKeys(count: number): Promise<LockContext> {
+        const context = requestContext();
+        for (let index = 0; index < count; index++) {
+            await lock.acquireLock(context, `key${index}`, TTL_MS);
+            assert.isTrue(await releaseFrees(context, `key${index}`));
+        }
+        return context;
+    }
+
+    test('a context that has requested more than 100 keys releases only its own locks', async () => {
+        const recorder = new TelemetryRecorder();
+        lock = await openObservedLock(recorder, redis.settings);
+        const context = await contextThatUsedKeys(151);
+        for (const key of ['key0', 'key150']) {
+            await lock.acquireLock(requestContext(), key, TTL_MS);
+            assert.isFalse(await releaseFrees(context, key));
+        }
+        assert.lengthOf(recorder.linesMatching(/held under a different context/), 2);
+    });
+
+    test('a context that has requested 100 keys still matches by trace id', async () => {
+        const context = await contextThatUsedKeys(100);
+        await lock.acquireLock(context, 'key0', TTL_MS);
+        await lock.acquireLock(requestContext(), 'key', TTL_MS);
+        assert.isTrue(await releaseFrees(context));
     });
 });
