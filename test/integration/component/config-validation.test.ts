@@ -47,6 +47,11 @@ const INVALID_VALUES: readonly [name: string, value: Settings[string], message: 
     ['credential', SECRET, /must be a section/],
     ['password', SECRET, /credential\.password/],
     ['key_prefix', 'app:', /options\.key_prefix/],
+    ['keyPrefix', 'app:', /options\.key_prefix/],
+    ['KEY-PREFIX', 'app:', /options\.key_prefix/],
+    ['dbNum', 2, /options\.db_num/],
+    ['gracePeriod', 60_000, /options\.grace_period/],
+    ['storeKey', 'login', /credential\.store_key/],
     ['option.key_prefix', 'app:', /Did you mean options\?/],
     ['Options.ttl', 5000, /Did you mean options\?/],
     ['connnection.host', 'one', /Did you mean connection\?/],
@@ -111,7 +116,14 @@ suite('Configuration validation', () => {
 
     test('allows sections that belong to something else', () => {
         assert.doesNotThrow(() =>
-            createLock({ collection: 'a', 'actions.ttl': 1, 'dependencies.logger': 'b', prefix: 'c' }),
+            createLock({
+                collection: 'a',
+                'actions.ttl': 1,
+                'dependencies.logger': 'b',
+                prefix: 'c',
+                key: 'd',
+                'cache.keyPrefix': 'e',
+            }),
         );
     });
 
