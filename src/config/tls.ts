@@ -5,6 +5,8 @@ import type { ConnectionOptions } from 'node:tls';
 import { badOption } from '../errors';
 import type { Settings } from './settings';
 
+const PEM_BEGIN = '-----BEGIN';
+
 /**
  * Converts `options.tls` into the options of a TLS socket.
  *
@@ -18,7 +20,7 @@ export function readTlsOptions(settings: Settings): ConnectionOptions {
     for (const name of ['ca', 'cert', 'key'] as const) {
         const pemOrPath = settings[`tls.${name}`];
         if (pemOrPath === '') continue;
-        if (!readPem(pemOrPath).includes('-----BEGIN')) {
+        if (!readPem(pemOrPath).includes(PEM_BEGIN)) {
             // Keep the value out of the error message, because it may be a malformed private key.
             throw badOption(`options.tls.${name}`, 'must be PEM text or the path of a readable PEM file.');
         }
@@ -53,6 +55,8 @@ export function serverIdentity(options: ConnectionOptions, host: string, configu
 }
 
 function readPem(pemOrPath: string): string {
+    // A private key must not be tried as a path, because tracing and audit tools record the paths that a process opens.
+    if (pemOrPath.includes(PEM_BEGIN)) return pemOrPath;
     try {
         return readFileSync(pemOrPath, 'utf8');
     } catch {

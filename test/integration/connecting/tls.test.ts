@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import fs, { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -145,6 +145,21 @@ suite('TLS', () => {
             assert.match(error.message, message);
         });
     }
+
+    const pemOf = (name: string): string => readFileSync(String(settings[`options.tls.${name}`]), 'utf8');
+
+    test('PEM text is never opened as a file', async () => {
+        const [key, original] = [pemOf('key'), fs.readFileSync];
+        const paths: unknown[] = [];
+        afterTest(() => (fs.readFileSync = original));
+        fs.readFileSync = ((...args: Parameters<typeof original>) => {
+            paths.push(args[0]);
+            return original(...args);
+        }) as typeof original;
+        await openLock({ ...settings, 'options.tls.key': key });
+        assert.include(paths, settings['options.tls.cert']);
+        assert.notInclude(paths.join(), 'PRIVATE KEY');
+    });
 
     test('a second error on a socket, as after a TLS alert, is not an uncaught exception', async () => {
         const original = new Redis({ port: servers[0]?.port ?? 0, lazyConnect: true });
