@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
-import { checkServerIdentity } from 'node:tls';
+import { checkServerIdentity, createSecureContext } from 'node:tls';
 import type { ConnectionOptions } from 'node:tls';
-import { badOption } from '../errors';
+import { badOption, errorCode } from '../errors';
 import type { Settings } from './settings';
 
 const PEM_BEGIN = '-----BEGIN';
@@ -27,6 +27,31 @@ export function readTlsOptions(settings: Settings): ConnectionOptions {
         Object.defineProperty(options, name, { enumerable: true, get: () => readPem(pemOrPath) });
     }
     return options;
+}
+
+/**
+ * Rejects a client certificate or key that Node.js cannot load. Every connection attempt would fail, which would look
+ * like an outage. A file that ends within a PEM block is accepted, because it may be complete by the next attempt.
+ *
+ * @throws ConfigException `BAD_OPTION`
+ */
+export function validateClientCertificate(settings: Settings): void {
+    const options = readTlsOptions(settings);
+    for (const [name, expected] of [
+        ['cert', 'a certificate'],
+        ['key', 'an unencrypted private key'],
+    ] as const) {
+        const pem = options[name];
+        if (typeof pem !== 'string') continue;
+        const isFile = !settings[`tls.${name}`].includes(PEM_BEGIN);
+        if (isFile && !/-----END [^-]+-----/.test(pem.slice(pem.lastIndexOf(PEM_BEGIN)))) continue;
+        try {
+            createSecureContext({ [name]: pem });
+        } catch (error) {
+            const text = `cannot be loaded (${errorCode(error)}). It must be ${expected} in PEM format, with real line breaks.`;
+            throw badOption(`options.tls.${name}`, text);
+        }
+    }
 }
 
 /** Returns the TLS options for one server. The getters are copied as getters, so that files are still read again. */

@@ -19,6 +19,7 @@ import { RedisConnection } from './RedisConnection';
 import { validateNames } from '../config/parameterNames';
 import { namesInSection, readSettings } from '../config/settings';
 import type { Settings } from '../config/settings';
+import { validateClientCertificate } from '../config/tls';
 
 export type { IoredisClient } from './ioredis/createDriver';
 
@@ -153,6 +154,7 @@ export class ConnectionFactory {
         const [config, settings, references] = [this.#config, this.#settings, this.#references];
         const endpoints = await resolveEndpoints(config, settings, references, context);
         const credentials = await resolveCredentials(config, settings, references, context);
+        validateClientCertificate(settings);
 
         // Only the address of a standalone server is looked up again after a disconnect. Redlock needs a fixed set of
         // nodes, and Sentinel and Cluster clients discover new addresses by themselves.

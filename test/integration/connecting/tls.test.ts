@@ -1,12 +1,14 @@
 import { execFileSync } from 'node:child_process';
+import { createPrivateKey } from 'node:crypto';
 import { once } from 'node:events';
-import fs, { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import fs, { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createServer } from 'node:tls';
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
+import { isTransientError } from '../../../src';
 import { assertAbandonedRequestIsDiscarded, openConnection } from '../../support/connections';
 import { afterTest } from '../../support/hooks';
 import { openLock } from '../../support/locks';
@@ -159,6 +161,35 @@ suite('TLS', () => {
         await openLock({ ...settings, 'options.tls.key': key });
         assert.include(paths, settings['options.tls.cert']);
         assert.notInclude(paths.join(), 'PRIVATE KEY');
+    });
+
+    function writePem(text: string): string {
+        const file = join(directory, 'faulty.pem');
+        writeFileSync(file, text);
+        return file;
+    }
+
+    const ENCRYPTION = { type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: 'secret' } as const;
+
+    for (const [description, name, pem] of [
+        ['an encrypted key', 'key', () => String(createPrivateKey(pemOf('key')).export(ENCRYPTION))],
+        ['a key with escaped line breaks', 'key', () => pemOf('key').replaceAll('\n', '\\n')],
+        ['a certificate in place of the key', 'key', () => pemOf('cert')],
+        ['a key in place of the certificate', 'cert', () => pemOf('key')],
+    ] as const) {
+        test(`open rejects ${description}, as text and as a file`, async () => {
+            const option = `options.tls.${name}`;
+            for (const value of [pem(), writePem(pem())]) {
+                const error = await assertRejects(openLock({ ...settings, [option]: value }), 'BAD_OPTION');
+                assert.include(error.message, option);
+                assert.notInclude(JSON.stringify(error) + error.message, pem().slice(45, 70));
+            }
+        });
+    }
+
+    test('a half-written key file is a transient failure', async () => {
+        const overrides = { 'options.tls.key': writePem(pemOf('key').slice(0, 100)), 'options.connect_timeout': 200 };
+        assert.isTrue(isTransientError(await assertRejects(openLock({ ...settings, ...overrides }))));
     });
 
     test('a second error on a socket, as after a TLS alert, is not an uncaught exception', async () => {
