@@ -2,6 +2,7 @@
 import { isUint8Array } from 'node:util/types';
 import { ConfigParams } from 'pip-services4-components-node';
 import { badArgument, badOption } from '../errors';
+import { hasMethod } from '../util/hasMethod';
 import type { LockConfig } from './LockConfig';
 import { ineffectiveTlsError, isSectionName, isValidName, rejectIgnoredNames } from './parameterNames';
 
@@ -24,7 +25,7 @@ export function toConfigParams(config: ConfigParams | LockConfig): ConfigParams 
         throw badArgument('config', 'must be ConfigParams, or an object such as { connection: { uri } }.');
     }
     // `instanceof` would fail if the application has its own copy of the toolkit.
-    if ('getKeys' in config) return config;
+    if (hasMethod(config, 'getKeys')) return config as ConfigParams;
     const mistake = describeMistake(config);
     if (mistake !== undefined) throw badArgument('config', mistake);
 
@@ -39,7 +40,7 @@ export function toConfigParams(config: ConfigParams | LockConfig): ConfigParams 
 
 /** Tests whether an object is a client of ioredis or of another Redis library. */
 export function isRedisClient(value: object): boolean {
-    return 'duplicate' in value || 'eval' in value;
+    return hasMethod(value, 'duplicate') || hasMethod(value, 'eval');
 }
 
 /**

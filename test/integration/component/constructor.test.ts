@@ -5,6 +5,7 @@ import { ConfigParams, References } from 'pip-services4-components-node';
 import { RedisLock } from '../../../src';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
 import { assertRejects } from '../../support/assertRejects';
+import { behindProxy } from '../../support/behindProxy';
 import { afterTest } from '../../support/hooks';
 import { RedisServer } from '../../support/RedisServer';
 
@@ -31,12 +32,22 @@ suite('A lock client that its constructor configures', () => {
         ['a URI', () => uri, 'key'],
         ['a plain object', () => ({ connection: { uri }, options: { key_prefix: 'a:' } }), 'a:key'],
         ['ConfigParams', () => ConfigParams.fromTuples('connection.uri', uri, 'options.key_prefix', 'b:'), 'b:key'],
+        [
+            'ConfigParams behind a Proxy',
+            () => behindProxy(new ConfigParams({ uri, 'options.key_prefix': 'c:' })),
+            'c:key',
+        ],
     ] as const) {
         test(`locks without open, given ${description}`, async () => {
             const lease = await construct(source()).acquire(null, 'key');
             assert.strictEqual(await redis.client.get(redisKey), lease.holderId);
         });
     }
+
+    test('takes a configuration that throws when an unknown name is read', async () => {
+        const strict = new Proxy({ uri }, { get: (_target, name) => (name === 'uri' ? uri : assert.fail()) });
+        await construct(strict).checkHealth(null);
+    });
 
     test('does not connect before its first call', async () => {
         const countConnections = async () => /total_connections_received:\d+/.exec(await redis.client.info())?.[0];

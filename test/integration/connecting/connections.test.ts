@@ -9,6 +9,7 @@ import { Context, Descriptor, References } from 'pip-services4-components-node';
 import { ConnectionParams, CredentialParams, MemoryCredentialStore, MemoryDiscovery } from 'pip-services4-config-node';
 import { RedisLock } from '../../../src';
 import { WaiterGroup } from '../../support/WaiterGroup';
+import { behindProxy } from '../../support/behindProxy';
 import { afterTest } from '../../support/hooks';
 import { toConfig, createLock, openLock } from '../../support/locks';
 import type { Settings } from '../../support/locks';
@@ -152,6 +153,15 @@ suite('Connections', () => {
 
     suite("with an application's client", () => {
         const nodeRedisClient = { options: {}, isOpen: false, duplicate: () => nodeRedisClient };
+
+        test('takes the settings of a client behind a Proxy', async () => {
+            const lock = await openLock(
+                {},
+                behindProxy(new Redis(redis.port, { keyPrefix: 'prod:', lazyConnect: true })),
+            );
+            const { holderId } = await lock.acquire(null, 'key');
+            assert.strictEqual(await redis.client.get('prod:key'), holderId);
+        });
 
         test('the constructor rejects a client of another library', () => {
             assert.throws(() => new RedisLock(nodeRedisClient), /must be an ioredis client/);
