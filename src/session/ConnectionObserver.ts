@@ -2,7 +2,7 @@ import type { Settings } from '../config/settings';
 import { isUnexplainedDisconnect } from '../connect/failures';
 import { reasonOf } from '../errors';
 import type { Telemetry } from '../observability/Telemetry';
-import type { StoreListener } from '../store/LockStore';
+import type { LockStore, StoreListener } from '../store/LockStore';
 import { monotonicNow } from '../util/time';
 import type { WaiterRegistry } from './Waiter';
 
@@ -24,6 +24,7 @@ interface ObservedSession {
     readonly settings: Settings;
     readonly telemetry: Telemetry;
     readonly waiters: WaiterRegistry;
+    readonly store: LockStore | undefined;
     readonly opened: Promise<unknown>;
     onConnectionChange(): void;
 }
@@ -82,12 +83,12 @@ export class ConnectionObserver implements StoreListener {
         if (reported.has(reason) || reported.size >= MAX_CAUSES_PER_OUTAGE || isUnexplainedDisconnect(cause)) return;
         reported.add(reason);
         const message = 'Cannot reconnect to Redis at %s: %s';
-        this.#reportIfOpened(() => this.#session.telemetry.log('warn', null, message, address, reason));
+        this.#reportIfOpened(() => this.#session.telemetry.log('warn', null, message, this.#nameOf(address), reason));
     }
 
     onConnectionRestored(address: string, downtimeMs: number): void {
         if (this.#reportedCauses.delete(address)) {
-            this.#reportIfOpened(() => this.#session.telemetry.connectionRestored(address, downtimeMs));
+            this.#reportIfOpened(() => this.#session.telemetry.connectionRestored(this.#nameOf(address), downtimeMs));
         } else {
             this.#lastIdleReconnect = { address, at: monotonicNow() };
         }
@@ -115,9 +116,13 @@ export class ConnectionObserver implements StoreListener {
         this.#reportIfOpened(() => this.#session.telemetry.warnOnce(null, message));
     }
 
+    #nameOf(address: string): string {
+        return this.#session.store?.currentAddressOf?.(address) ?? address;
+    }
+
     #beginOutage(address: string, cause: Error): void {
         this.#reportedCauses.set(address, new Set([reasonOf(cause)]));
-        this.#reportIfOpened(() => this.#session.telemetry.connectionLost(address, cause));
+        this.#reportIfOpened(() => this.#session.telemetry.connectionLost(this.#nameOf(address), cause));
         this.#session.onConnectionChange();
     }
 

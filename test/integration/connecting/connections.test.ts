@@ -149,6 +149,29 @@ suite('Connections', () => {
             await waitFor(() => lock.tryAcquireLock(null, 'key', 30_000).catch(() => false));
             assert.strictEqual(await successor.client.exists('key'), 1);
         });
+
+        test('messages name the server to which discovery has moved the client', async () => {
+            const successor = await RedisServer.start();
+            let current = redis;
+            const resolveAll = (): Promise<ConnectionParams[]> =>
+                Promise.resolve([ConnectionParams.fromTuples('host', current.host, 'port', current.port)]);
+            const lock = await openWithReferences({ 'connection.discovery_key': 'redis' }, DISCOVERY, { resolveAll });
+            const lines: string[] = [];
+            const log = (line: string): void => void lines.push(line);
+            lock.setLogger({ info: log, warn: log, error: log });
+            const name = `Redis at ${successor.host}:${successor.port}`;
+
+            await redis.kill();
+            await waitFor(() => lines.join().includes(`Lost the connection to Redis at ${redis.host}:${redis.port}`));
+            current = successor;
+            await waitFor(() => lines.join().includes('Restored'));
+            assert.include(lines.splice(0).join(), `Restored the connection to ${name}`);
+
+            await successor.kill();
+            assert.include((await assertRejects(lock.inspect(null, 'key'), 'CONNECTION_FAILED')).message, name);
+            await waitFor(() => lines.join().includes(`Lost the connection to ${name}`));
+            assert.notInclude(lines.join(), `:${redis.port}`);
+        });
     });
 
     suite("with an application's client", () => {
