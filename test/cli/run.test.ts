@@ -195,7 +195,7 @@ suite('redis-lock run', () => {
     suite('before it has connected', () => {
         const LONG_TIMEOUT = ['--timeout', '600000'];
         const SHORT_CONNECT_TIMEOUT = ['--set', 'options.connect_timeout=500'];
-        const NOTICE = 'redis-lock: Waiting for Redis to become available, to acquire lock "job".\n';
+        const NOTICE = 'redis-lock: Waiting for Redis to become available, to acquire lock "job". Redis at ';
 
         const runAt = (uri: string, ...args: readonly string[]): Cli =>
             new Cli(['run', 'job', ...args, '--', 'echo', 'ran'], { uri });
@@ -205,9 +205,18 @@ suite('redis-lock run', () => {
             await lateServer.kill();
             const cli = runAt(uriOf(lateServer), ...LONG_TIMEOUT, ...SHORT_CONNECT_TIMEOUT);
             // The notice comes after `options.connect_timeout`, so the first attempt to connect has failed by then.
-            await waitFor(() => cli.stderr, NOTICE);
+            await waitFor(() => cli.stderr.startsWith(NOTICE));
+            assert.notInclude(cli.stderr, 'Waiting for lock');
             await lateServer.restart();
             assert.include(await cli.result(), { stdout: 'ran\n', exitCode: 0 });
+        });
+
+        test('the notice gives the address and the cause', async () => {
+            const replica = await RedisServer.start(['--replicaof', '127.0.0.1', '1']);
+            const cli = runAt(uriOf(replica), ...LONG_TIMEOUT);
+            await waitFor(() => cli.stderr.endsWith('\n'));
+            assert.include(cli.stderr, `${NOTICE}${replica.host}:${replica.port}`);
+            assert.include(cli.stderr, 'the address must lead to the primary');
         });
 
         test('says that it waits for the lock once Redis has become available', async () => {
@@ -215,9 +224,9 @@ suite('redis-lock run', () => {
             afterTest(() => server.client.del('job'));
             server.pause();
             const cli = runAt(uriOf(server), ...LONG_TIMEOUT, ...SHORT_CONNECT_TIMEOUT);
-            await waitFor(() => cli.stderr, NOTICE);
+            await waitFor(() => cli.stderr.startsWith(NOTICE));
             server.resume();
-            await waitFor(() => cli.stderr.startsWith(`${NOTICE}redis-lock: Waiting for lock "job".`));
+            await waitFor(() => cli.stderr.split('\n')[1]?.startsWith('redis-lock: Waiting for lock "job".'));
         });
 
         test('does not report Redis as unavailable while a Redlock opens without one of its nodes', async () => {
@@ -246,9 +255,13 @@ suite('redis-lock run', () => {
 
         test('a signal ends the wait for Redis', async () => {
             const cli = runAt(UNREACHABLE_URI, ...LONG_TIMEOUT, ...SHORT_CONNECT_TIMEOUT);
-            await waitFor(() => cli.stderr, NOTICE);
+            await waitFor(() => cli.stderr.startsWith(NOTICE));
             cli.kill('SIGTERM');
-            assert.deepEqual(await cli.result(), { stdout: '', stderr: NOTICE, exitCode: 143 });
+            assert.deepEqual(await cli.result(), {
+                stdout: '',
+                stderr: `${NOTICE}127.0.0.1:1 is unavailable: connect ECONNREFUSED 127.0.0.1:1\n`,
+                exitCode: 143,
+            });
         });
 
         test('does not wait for Redis without --timeout', async () => {
