@@ -5,7 +5,7 @@ import { waitForWaiters } from '../support/lockState';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
-import { Cli, runCli, uriOf } from './Cli';
+import { Cli, runCli, UNREACHABLE_URI, uriOf } from './Cli';
 import type { CliResult } from './Cli';
 
 const APPLICATION_DATA = 'session-secret';
@@ -74,6 +74,38 @@ suite('redis-lock', () => {
             );
         }
         assert.include(parseTable(inspected, 'WAITER')[0], { MODE: 'semaphore', WEIGHT: '4' });
+    });
+
+    suite('on a Redlock with one node down, and different values on the others', () => {
+        let other: RedisServer;
+
+        setup(async () => {
+            other = await RedisServer.start();
+            await other.client.set('key', APPLICATION_DATA, 'PX', 600_000);
+        });
+
+        function onRedlock(...args: string[]): Promise<CliResult> {
+            const nodes = [uriOf(server), uriOf(other), UNREACHABLE_URI].map((uri, i) => `connections.${i}.uri=${uri}`);
+            const parameters = [...nodes, 'options.topology=redlock', 'options.grace_period=0'];
+            return runCli([...args, ...parameters.flatMap((parameter) => ['--set', parameter])]);
+        }
+
+        test('inspect and release find our holder, and only count the foreign value', async () => {
+            await server.client.set('key', holderIdOf('web-1', 'request-7'), 'PX', 600_000);
+            for (const command of ['inspect', 'release']) {
+                const { stdout } = await onRedlock(command, 'key');
+                assert.include(stdout, 'request-7');
+                assert.include(stdout, 'did not write: 1.');
+                assert.notInclude(stdout, APPLICATION_DATA);
+            }
+            assert.deepEqual([await server.client.get('key'), await other.client.get('key')], [null, APPLICATION_DATA]);
+        });
+
+        test('release --force deletes every foreign value', async () => {
+            await server.client.set('key', 'another value', 'PX', 600_000);
+            assert.strictEqual((await onRedlock('release', 'key', '--force')).exitCode, 0);
+            assert.deepEqual([await server.client.get('key'), await other.client.get('key')], [null, null]);
+        });
     });
 
     suite('list', () => {

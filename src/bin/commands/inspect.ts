@@ -1,6 +1,6 @@
 import type { LockInfo, RedisLock } from '../../index';
 import { ExitCode } from '../exitCodes';
-import { formatAge, formatDuration, formatHolders, formatWaiters, shortIdOf } from '../format';
+import { formatAge, formatDuration, formatForeignValues, formatHolders, formatWaiters, shortIdOf } from '../format';
 import { formatTable, print, printJson } from '../output';
 
 const FOREIGN_NOTE =
@@ -30,6 +30,7 @@ function formatLock({ key, holders, waiters, firstWaiters, expiresIn }: LockInfo
         details.push(formatHolders(ownHolders));
         const owners = ownHolders.flatMap((holder) => (holder.owner ? [[shortIdOf(holder), holder.owner]] : []));
         if (owners.length > 0) details.push(formatTable([['HOLDER', 'OWNER'], ...owners]));
+        if (ownHolders.length < holders.length) details.push(formatForeignValues(holders.length - ownHolders.length));
     }
     const isCut = waiters > firstWaiters.length;
     summary.push(['Waiters:', isCut ? `${waiters} (the first ${firstWaiters.length} are shown)` : String(waiters)]);

@@ -6,7 +6,7 @@ import { parseHolderId } from '../../store/holderId';
 import { forcedRelease } from '../../store/LockStore';
 import type { LockStore } from '../../store/LockStore';
 import { ExitCode } from '../exitCodes';
-import { formatHolders, shortIdOf } from '../format';
+import { formatForeignValues, formatHolders, shortIdOf } from '../format';
 import { confirm, print, printMessage } from '../output';
 
 const STDIN = 0;
@@ -24,13 +24,16 @@ export async function release(store: LockStore, key: string, options: ReleaseOpt
     validateKey(null, key);
     const { holders } = await inspectLock(store, key);
     const ownHolders = holders.filter((holder) => !holder.foreign);
-    if (ownHolders.length < holders.length) {
+    // The nodes of a Redlock can have different values, so a key can have both kinds of holder, or several foreign ones.
+    const foreignCount = holders.length - ownHolders.length;
+    if (foreignCount > 0 && ownHolders.length === 0) {
         if (options.force) return deleteForeignLock(store, key);
         return fail(
             `Key "${key}" was not written by this library and may be application data. ` +
                 "If you are sure that it is another library's lock, delete it with --force.",
         );
     }
+    if (foreignCount > 0) print(`${formatForeignValues(foreignCount)}\n`);
 
     if (options.holder !== undefined) {
         const selected = ownHolders.filter((holder) =>
@@ -67,10 +70,11 @@ async function deleteForeignLock(store: LockStore, key: string): Promise<number>
     if (expiresIn === Infinity) {
         return fail(`Key "${key}" has no expiry, so it is probably data. If it is not, delete it with redis-cli.`);
     }
-    const value = holderIds.find((id) => parseHolderId(id) === undefined);
+    const values = holderIds.filter((id) => parseHolderId(id) === undefined);
+    const releases = await Promise.all(values.map((value) => store.release(forcedRelease(key, value))));
     // A release deletes the key only if the key still has the value that `inspect` returned. `inspect` truncates a long
     // value, so a key with a long value is never deleted.
-    if (value === undefined || !(await store.release(forcedRelease(key, value)))) {
+    if (!releases.includes(true)) {
         return fail(`Key "${key}" was not deleted: its value has changed, or is too large to be a lock.`);
     }
     print(`Deleted the foreign lock "${key}".\n\n${STILL_RUNNING_NOTE}`);
