@@ -1,5 +1,12 @@
 import { ConfigParams, Context, Descriptor, References } from 'pip-services4-components-node';
-import { MemoryCredentialStore, MemoryDiscovery, YamlConfigReader } from 'pip-services4-config-node';
+import {
+    CredentialParams,
+    CredentialResolver,
+    MemoryCredentialStore,
+    MemoryDiscovery,
+    YamlConfigReader,
+} from 'pip-services4-config-node';
+import { withoutBlankValues } from '../config/connectionConfig';
 import { UsageError } from './exitCodes';
 
 const LOCK = new Descriptor('*', 'lock', 'redis', '*', '*');
@@ -17,6 +24,8 @@ export interface ContainerConfig {
     readonly references: References;
     /** The lock's `discovery_key` and `store_key` parameters that these references cannot resolve. */
     readonly unresolved: readonly string[];
+    /** The credential that the lock would use, from its own parameters or from one of those stores. */
+    readonly credential: CredentialParams | undefined;
 }
 
 interface Component {
@@ -44,7 +53,21 @@ export function readContainerConfig(path: string, lockName?: string): ContainerC
         ...findUnresolved(config, 'discovery_key', discoveries),
         ...findUnresolved(config, 'store_key', stores),
     ];
-    return { config, references, unresolved };
+    return { config, references, unresolved, credential: findCredential(config, stores) };
+}
+
+/** Chooses as the toolkit does: a credential without a `store_key` comes first, and a later store before an earlier. */
+function findCredential(config: ConfigParams, stores: readonly Component[]): CredentialParams | undefined {
+    const credentials = new CredentialResolver(withoutBlankValues(config)).getAll();
+    return (
+        credentials.find((credential) => !credential.getStoreKey()) ??
+        credentials
+            .flatMap((credential) =>
+                stores.toReversed().map((store) => store.config.getSection(credential.getStoreKey())),
+            )
+            .map((section) => new CredentialParams(section))
+            .find((credential) => credential.length() > 0)
+    );
 }
 
 function readComponents(path: string): Component[] {

@@ -100,7 +100,7 @@ export function withConnectionSection(config: ConfigParams): ConfigParams {
     return result;
 }
 
-function withoutBlankValues(config: ConfigParams): ConfigParams {
+export function withoutBlankValues(config: ConfigParams): ConfigParams {
     const names = config.getKeys().filter((name) => readText(config, name) !== undefined);
     return ConfigParams.fromTuples(...names.flatMap((name) => [name, readText(config, name)]));
 }

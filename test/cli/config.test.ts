@@ -139,4 +139,21 @@ suite('redis-lock --config', () => {
             assertLists(await runCli(['list', '--config', writeTwoLocks(), '--lock', 'orders']), 'order');
         });
     });
+
+    for (const [credential, query] of [
+        ['credential: { username: app, password: stale }', 'password=p%40ss'],
+        ['credential: { username: app, password: stale }', 'password=p@ss'],
+        ['credentials: [{ user: app, pass: stale }]', 'password=p%40ss'],
+        ['credential: { store_key: login }', 'password=p%40ss'],
+        ['credential: { username: stale, password: stale }', 'username=app&password=p%40ss'],
+        ['credential: { username: stale, password: p@ss }', 'username=app'],
+    ] as const) {
+        test(`--uri with ?${query} overrides only that part of ${credential}`, async () => {
+            const secured = await RedisServer.start([], `requirepass ${PASSWORD}\nuser app on >p@ss ~* &* +@all`);
+            const store = '- { descriptor: "a:credential-store:memory:b:1.0", login: { user: app, pass: stale } }\n';
+            const config = writeConfig(store + lockComponent(credential));
+            const result = await runCli(['list', '--config', config, '--uri', `${uriOf(secured)}?${query}`]);
+            assert.include(result, { stderr: '', exitCode: 0 });
+        });
+    }
 });
