@@ -122,6 +122,25 @@ suite('MemoryStore', () => {
             await waitFor(() => terms.length > 1);
         });
 
+        test('a client that closes leaves its locks, but no waiter that blocks readers', async () => {
+            const [reader, writer] = [
+                await openLock({}, store),
+                await openLock({ 'options.command_timeout': 50 }, store),
+            ];
+            await reader.acquire(null, 'key', { mode: 'shared' });
+            const lease = await writer.acquire(null, 'held');
+            const writes = [null, lease].map((context) =>
+                assertRejects(writer.acquire(context, 'key', { timeout: Infinity }), 'CLOSED'),
+            );
+            await waitForWaiters(reader, 'key', 2);
+            store.startOutage();
+            await writer.close(null);
+            await Promise.all(writes);
+            store.endOutage();
+            assert.isNotNull(await reader.tryAcquire(null, 'key', { mode: 'shared' }));
+            assert.isTrue(await isLocked(reader, 'held'));
+        });
+
         test('the connection is reported as lost and restored once, and a failed call leaves no release', async () => {
             const recorder = new TelemetryRecorder();
             const lock = await openObservedLock(recorder, {}, store);
