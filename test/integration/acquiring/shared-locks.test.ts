@@ -31,6 +31,22 @@ suite('Shared locks and semaphores', () => {
         assert.isEmpty(await redis.client.keys('*'));
     });
 
+    for (const [name, options] of Object.entries({ permit: { permits: 3 }, 'shared lock': SHARED })) {
+        test(`acquiring and releasing a free ${name} runs at most 27 commands in Redis`, async () => {
+            const acquire = (): Promise<Lease> => lock.acquire(null, 'key', { ...options, ttl: 3_600_000 });
+            // Keep another holder on the key, and make Redis load both scripts.
+            await acquire();
+            await (await acquire()).release();
+            await redis.client.config('RESETSTAT');
+            await (await acquire()).release();
+            const stats = await redis.client.info('commandstats');
+            const calls = [...stats.matchAll(/^cmdstat_(?!config|ping).*?:calls=(\d+)/gm)];
+            const total = calls.reduce((sum, [, count]) => sum + Number(count), 0);
+            assert.isAbove(total, 0);
+            assert.isAtMost(total, 27);
+        });
+    }
+
     test("a killed holder's permit expires while the other permits are renewed", async () => {
         const child = await LockProcess.start(redis.settings);
         const survivor = await lock.acquire(null, 'key', { permits: 2, ttl: 900 });
