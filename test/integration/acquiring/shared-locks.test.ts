@@ -32,7 +32,7 @@ suite('Shared locks and semaphores', () => {
     });
 
     for (const [name, options] of Object.entries({ permit: { permits: 3 }, 'shared lock': SHARED })) {
-        test(`acquiring and releasing a free ${name} runs at most 27 commands in Redis`, async () => {
+        test(`acquiring and releasing a free ${name} runs at most 25 commands in Redis`, async () => {
             const acquire = (): Promise<Lease> => lock.acquire(null, 'key', { ...options, ttl: 3_600_000 });
             // Keep another holder on the key, and make Redis load both scripts.
             await acquire();
@@ -43,7 +43,7 @@ suite('Shared locks and semaphores', () => {
             const calls = [...stats.matchAll(/^cmdstat_(?!config|ping).*?:calls=(\d+)/gm)];
             const total = calls.reduce((sum, [, count]) => sum + Number(count), 0);
             assert.isAbove(total, 0);
-            assert.isAtMost(total, 27);
+            assert.isAtMost(total, 25);
         });
     }
 
