@@ -57,6 +57,24 @@ export function weightContract(clients: () => [RedisLock, RedisLock]): void {
         await assertFree(7);
     });
 
+    test('inspect and list report the permits that each holder and waiter has passed', async () => {
+        await lock.acquire(null, 'key', taking(8));
+        await lock.acquire(null, 'key', taking(8, { permits: 20 }));
+        await lock.acquire(null, 'key', { mode: 'shared', ttl: HOUR });
+        void (await enqueue(taking(1, { permits: 5 }), {}));
+        for (const info of [await lock.inspect(null, 'key'), (await lock.list(null, 'key'))[0]]) {
+            assert.isDefined(info);
+            assert.sameMembers(
+                info.holders.map((holder) => !holder.foreign && holder.permits),
+                [PERMITS, 20, Infinity],
+            );
+            assert.deepEqual(
+                info.firstWaiters.map(({ permits }) => permits),
+                [5, 1],
+            );
+        }
+    });
+
     test('lighter calls do not overtake a heavy waiter, and follow it for as long as they fit', async () => {
         const first = await lock.acquire(null, 'key', taking(6));
         const waiters = await enqueue(taking(5), taking(3), taking(4), taking(1));

@@ -40,6 +40,7 @@ suite('Holder details', () => {
                 owner: 'job 7',
                 traceId: 'request-7',
                 mode: 'exclusive',
+                permits: 1,
                 weight: 1,
                 acquiredAt: requestedAt,
             });
