@@ -178,6 +178,40 @@ suite('redis-lock', () => {
     }
 
     suite('inspect', () => {
+        test("shows a semaphore's limit, and the permits that its holders take", async () => {
+            await lock.acquire(null, 'key', { permits: 9 });
+            await lock.acquire(null, 'key', { permits: 9, weight: 6 });
+            lock.acquire(null, 'key', { permits: 9, weight: 4 }).catch(() => undefined);
+            await waitForWaiters(lock, 'key', 1);
+            const { stdout } = await cli('inspect', 'key');
+            assert.match(stdout, /^Permits: +7 of 9 in use$/m);
+            assert.notInclude(stdout, 'PERMITS');
+        });
+
+        test('shows who has which limit if the callers of a semaphore disagree', async () => {
+            await lock.acquire('generous', 'key', { permits: 20, weight: 12 });
+            lock.acquire('strict', 'key', { permits: 9 }).catch(() => undefined);
+            await waitForWaiters(lock, 'key', 1);
+            const { stdout } = await cli('inspect', 'key');
+            assert.match(stdout, /^Permits: +12 in use, but the callers disagree on the limit: 9, 20$/m);
+            assert.include(parseTable(stdout, 'HOLDER')[0], { 'TRACE ID': 'generous', PERMITS: '20' });
+            assert.include(parseTable(stdout, 'WAITER')[0], { 'TRACE ID': 'strict', PERMITS: '9' });
+        });
+
+        test('shows that a shared holder of a semaphore has no limit', async () => {
+            await lock.acquire(null, 'key', { permits: 2, weight: 2 });
+            await lock.acquire(null, 'key', { mode: 'shared' });
+            assert.match((await cli('inspect', 'key')).stdout, /^Permits: +3 in use, .*: 2, unlimited$/m);
+        });
+
+        test('shows no permits for a read-write lock', async () => {
+            await lock.acquire(null, 'key', { mode: 'shared' });
+            await enqueue('writer', 'key');
+            const { stdout } = await cli('inspect', 'key');
+            assert.include(stdout, 'writer');
+            assert.notMatch(stdout, /permits/i);
+        });
+
         test("shows the holder's process, request and owner, and since when it holds the lock", async () => {
             await lock.acquire('request-7', 'order', { owner: 'job-1' });
             const { stdout } = await cli('inspect', 'order');

@@ -1,6 +1,14 @@
-import type { LockInfo, RedisLock } from '../../index';
+import type { LockHolder, LockInfo, LockWaiter, RedisLock } from '../../index';
 import { ExitCode } from '../exitCodes';
-import { formatAge, formatDuration, formatForeignValues, formatHolders, formatWaiters, shortIdOf } from '../format';
+import {
+    formatAge,
+    formatDuration,
+    formatForeignValues,
+    formatHolders,
+    formatLimit,
+    formatWaiters,
+    shortIdOf,
+} from '../format';
 import { formatTable, print, printJson } from '../output';
 
 const FOREIGN_NOTE =
@@ -17,6 +25,8 @@ export async function inspect(lock: RedisLock, key: string, options: { readonly 
 
 function formatLock({ key, holders, waiters, firstWaiters, expiresIn }: LockInfo): string {
     const ownHolders = holders.filter((holder) => !holder.foreign);
+    const limits = semaphoreLimits([...ownHolders, ...firstWaiters]);
+    const showsPermits = limits.length > 1;
     const summary = [['Key:', key]];
     const details: string[] = [];
     if (holders.length === 0) {
@@ -27,15 +37,28 @@ function formatLock({ key, holders, waiters, firstWaiters, expiresIn }: LockInfo
     } else {
         const since = ownHolders.map(({ acquiredAt }) => acquiredAt).reduce((a, b) => (a < b ? a : b));
         summary.push(['State:', `held since ${formatPastTime(since)}`], ['Expires:', formatExpiry(expiresIn)]);
-        details.push(formatHolders(ownHolders));
+        if (limits.length > 0) summary.push(['Permits:', formatUsage(ownHolders, limits)]);
+        details.push(formatHolders(ownHolders, showsPermits));
         const owners = ownHolders.flatMap((holder) => (holder.owner ? [[shortIdOf(holder), holder.owner]] : []));
         if (owners.length > 0) details.push(formatTable([['HOLDER', 'OWNER'], ...owners]));
         if (ownHolders.length < holders.length) details.push(formatForeignValues(holders.length - ownHolders.length));
     }
     const isCut = waiters > firstWaiters.length;
     summary.push(['Waiters:', isCut ? `${waiters} (the first ${firstWaiters.length} are shown)` : String(waiters)]);
-    if (firstWaiters.length > 0) details.push(formatWaiters(firstWaiters));
+    if (firstWaiters.length > 0) details.push(formatWaiters(firstWaiters, showsPermits));
     return [formatTable(summary), ...details].join('\n\n');
+}
+
+/** The different `permits` of the callers, in ascending order. Empty if no caller uses the key as a semaphore. */
+function semaphoreLimits(callers: readonly LockWaiter[]): number[] {
+    if (!callers.some(({ mode }) => mode === 'semaphore')) return [];
+    return [...new Set(callers.map(({ permits }) => permits))].sort((a, b) => a - b);
+}
+
+function formatUsage(holders: readonly LockHolder[], limits: readonly number[]): string {
+    const inUse = holders.reduce((total, { weight }) => total + weight, 0);
+    if (limits.length === 1) return `${inUse} of ${limits[0]} in use`;
+    return `${inUse} in use, but the callers disagree on the limit: ${limits.map(formatLimit).join(', ')}`;
 }
 
 /** Redis cannot tell whether a holder is still renewing its lock, so the remaining TTL always says "unless renewed". */
