@@ -56,11 +56,11 @@ type Connections = [Connection, ...Connection[]];
 const COMPARE_AND_DELETE = `return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('del', KEYS[1])`;
 const COMPARE_AND_DELETE_SHA = createHash('sha1').update(COMPARE_AND_DELETE).digest('hex');
 
-/** The default `retry_timeout` of the toolkit's locks. */
-export const TOOLKIT_POLL_INTERVAL_MS = 100;
+/** How often {@link bareLock} polls a contended key. This is the default `retry_timeout` of the toolkit's locks. */
+export const BARE_POLL_INTERVAL_MS = 100;
 
-/** The algorithm of the toolkit's own Redis lock. Uncontended, it sends the two commands that any Redis lock needs. */
-export const toolkitAlgorithm = ioredisAdapter('toolkit algorithm', async ([redis]) => {
+/** `SET NX` and a release script. Uncontended, it sends the two commands that any Redis lock needs. */
+export const bareLock = ioredisAdapter('bare SET NX', async ([redis]) => {
     // A Cluster client knows its nodes only once it has connected.
     await redis.ping();
     const servers = redis instanceof Cluster ? redis.nodes('master') : [redis];
@@ -70,7 +70,7 @@ export const toolkitAlgorithm = ioredisAdapter('toolkit algorithm', async ([redi
     return {
         acquire: async (key) => {
             const token = `${clientId}:${sequence++}`;
-            while ((await redis.set(key, token, 'PX', TTL_MS, 'NX')) === null) await sleep(TOOLKIT_POLL_INTERVAL_MS);
+            while ((await redis.set(key, token, 'PX', TTL_MS, 'NX')) === null) await sleep(BARE_POLL_INTERVAL_MS);
             return () => redis.evalsha(COMPARE_AND_DELETE_SHA, 1, key, token);
         },
     };

@@ -1,5 +1,5 @@
 import { availableParallelism } from 'node:os';
-import { TOOLKIT_POLL_INTERVAL_MS, TTL_MS } from './adapters';
+import { BARE_POLL_INTERVAL_MS, TTL_MS } from './adapters';
 import type { LockAdapter } from './adapters';
 import { CHART_TITLE } from './chart';
 import type { ScenarioResult, Series } from './measure';
@@ -39,8 +39,9 @@ time from requesting a lock to getting it, and p50 and p99 are the median and th
 Each measurement runs for ${rounds} rounds. A cell shows the median of the rounds, followed in parentheses by the \
 lowest and the highest result. More grants per second are better. For waits, commands and CPU time, lower is better.
 
-A row in bold divides one lock's figure by another's. "Best other lock" is chosen separately for each column, and the \
-cell names it. The parentheses show the lowest and the highest ratio that a single round had. If that range includes 1, \
+A row in bold divides one lock's figure by another's. "Best library" is the best of the packages that you can install, \
+and "best other lock" also includes the bare SET NX, if the table has it. The best one is chosen separately for each \
+column, and the cell names it. The parentheses show the lowest and the highest ratio that a single round had. If that range includes 1, \
 as in "1.02× (0.97–1.05)", the run does not show that the two locks differ.
 
 ## The other locks and their settings
@@ -50,9 +51,11 @@ automatic renewal, as this lock does.
 - **redlock** uses a \`retryDelay\` of ${PEER_POLL_INTERVAL_MS} ms instead of its default of 200 ms, which would leave a \
 released lock idle for much longer. It also has a \`retryJitter\` of ${PEER_POLL_INTERVAL_MS / 2} ms, because its \
 documentation recommends jitter under contention. It is called through \`acquire\`, which does not renew the lock.
-- **toolkit algorithm** stands for the Redis lock that comes with pip-services. The benchmark does not run that package, \
-but its own implementation of the same algorithm. It tries \`SET NX PX\` every ${TOOLKIT_POLL_INTERVAL_MS} ms, and \
-releases with a script that deletes the key if it still has the caller's value.
+- **bare SET NX** is not a library, but a few lines in the benchmark that do the least that a Redis lock must do. \
+It has no renewal and no timeout. It tries \`SET NX PX\` every ${BARE_POLL_INTERVAL_MS} ms, and \
+releases with a script that deletes the key if it still has the caller's value. The Redis lock that comes with \
+pip-services is not measured. It acquires in the same way, but releases with five commands: \`WATCH\`, \`GET\`, \
+\`MULTI\`, \`DEL\` and \`EXEC\`.
 
 These locks run on ioredis connections. A row marked **auto-pipelined** has the ioredis option \
 \`enableAutoPipelining\`, which sends concurrent commands together. That helps a client that sends many commands at \
@@ -91,7 +94,7 @@ export function renderSection({ scenario, roundTripMs, series }: ScenarioResult)
         ['---', ...columns.map(() => '--:')],
         ...series.map(({ name, samples }) => [name, ...columns.map((column) => renderFigure(samples[column] ?? []))]),
         ...scenario.ratios.map((ratio) => [
-            `**${ratio.of.name} ÷ ${ratio.to.length === 1 ? ratio.to[0]?.name : 'best other lock'}**`,
+            `**${ratio.of.name} ÷ ${ratio.label ?? (ratio.to.length === 1 ? ratio.to[0]?.name : 'best other lock')}**`,
             ...columns.map((column) => renderRatio(ratio, series, column)),
         ]),
     ];

@@ -1,4 +1,4 @@
-import { publishLimit, thisLock, thisLockGivingUp, thisLockWith, toolkitAlgorithm, TTL_MS } from './adapters';
+import { bareLock, publishLimit, thisLock, thisLockGivingUp, thisLockWith, TTL_MS } from './adapters';
 import type { IoredisAdapter, LockAdapter } from './adapters';
 import { REDLOCK_NODES } from './deployments';
 import type { DeploymentName } from './deployments';
@@ -35,10 +35,17 @@ export interface Scenario {
 export interface Ratio {
     readonly of: LockAdapter;
     readonly to: readonly LockAdapter[];
+    /** What the row calls the adapters in `to`. The default for several adapters is "best other lock". */
+    readonly label?: string;
 }
 
 const LIBRARIES = [redisSemaphore, redlock];
-const OTHER_LOCKS = [...LIBRARIES, toolkitAlgorithm];
+const OTHER_LOCKS = [...LIBRARIES, bareLock];
+
+const UNCONTENDED_RATIOS: readonly Ratio[] = [
+    { of: thisLock, to: withBothSettings(LIBRARIES), label: 'best library' },
+    { of: thisLock, to: withBothSettings([bareLock]), label: bareLock.name },
+];
 
 const defaultOptions = thisLockWith('default options', {});
 const withGracePeriod = thisLockWith('`options.grace_period`', { 'options.grace_period': TTL_MS });
@@ -62,9 +69,9 @@ The row "PUBLISH limit" is not a distributed lock. It keeps its queue in local m
 one \`PUBLISH\`. It shows the best speed that a lock could reach if every handover to the next holder goes through \
 Redis.`,
         deployment: 'network',
-        adapters: [thisLock, ...withBothSettings(LIBRARIES), toolkitAlgorithm, publishLimit],
+        adapters: [thisLock, ...withBothSettings(LIBRARIES), bareLock, publishLimit],
         ratios: [
-            { of: thisLock, to: [...withBothSettings(LIBRARIES), toolkitAlgorithm] },
+            { of: thisLock, to: [...withBothSettings(LIBRARIES), bareLock] },
             { of: thisLock, to: [publishLimit] },
         ],
         workloads: [contended(50, 5, (client) => client.acquire('contended'))],
@@ -174,13 +181,13 @@ The acquisition and the release each need a round trip, so the ideal is 2.`,
         description: `One or 100 callers share one client on loopback. Each caller acquires a key that nobody else wants, \
 and releases it immediately.
 
-Without contention, the toolkit algorithm does the least that any Redis lock must do: one \`SET\`, and one short \
+Without contention, the bare SET NX does the least that any Redis lock must do: one \`SET\`, and one short \
 script to release. This lock sends two requests as well, but both are scripts, which also check the wait queue and \
 issue a fencing token. When it has many requests to send, it combines them into fewer socket writes, much as \
 auto-pipelining does.`,
         deployment: 'loopback',
         adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
-        ratios: [{ of: thisLock, to: withBothSettings(OTHER_LOCKS) }],
+        ratios: UNCONTENDED_RATIOS,
         workloads: [1, 100].map(uncontended),
         roundMs: 700,
     },
@@ -190,7 +197,7 @@ auto-pipelining does.`,
 spread over all three. This lock combines its requests into fewer socket writes for each primary separately.`,
         deployment: 'cluster',
         adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
-        ratios: [{ of: thisLock, to: withBothSettings(OTHER_LOCKS) }],
+        ratios: UNCONTENDED_RATIOS,
         workloads: [1, 100].map(uncontended),
         roundMs: 600,
     },
