@@ -59,7 +59,7 @@ export function renderChart(results: ReadonlyMap<string, ScenarioResult>): strin
 font-family="sans-serif" font-size="13" fill="${TEXT_COLOR}">
 <title>${CHART_TITLE}</title>
 ${panels.join('\n')}
-<text x="10" y="${height - 10}">Bars show the median round, and whiskers the lowest and the highest. \
+<text x="10" y="${height - 10}">Bars show the median round, and whiskers the quartiles. \
 Each panel has its own linear scale from zero.</text>
 </svg>
 `;

@@ -19,19 +19,19 @@ export interface ScenarioResult {
 }
 
 /** Each round runs every workload on every adapter, so that a disturbance on the machine affects all figures alike. */
-export async function measure(scenario: Scenario, deployment: Deployment, rounds: number): Promise<Series[]> {
+export async function measure(scenario: Scenario, deployment: Deployment): Promise<Series[]> {
     const participants = await Promise.all(
         scenario.adapters.map(async (adapter) => {
             const series: Series = { name: adapter.name, samples: {} };
             return { ...series, clients: await connectClients(adapter, deployment) };
         }),
     );
-    for (const workload of scenario.workloads) {
+    for (const workload of scenario.skipsWarmUp ? [] : scenario.workloads) {
         for (const participant of participants) {
             await workload(participant, WARM_UP_MS, deployment);
         }
     }
-    for (let round = 0; round < rounds; round++) {
+    for (let round = 0; round < scenario.rounds; round++) {
         for (const workload of scenario.workloads) {
             // In a fixed order, the same adapter would always pay for collecting another one's garbage.
             for (const participant of round % 2 === 0 ? participants : participants.toReversed()) {

@@ -5,13 +5,12 @@ import { CHART_TITLE } from './chart';
 import type { ScenarioResult, Series } from './measure';
 import { PEER_POLL_INTERVAL_MS } from './peers';
 import type { Ratio } from './scenarios';
-import { estimate, estimateRatio, formatNumber, median } from './statistics';
+import { estimate, estimateRatio, formatNumber } from './statistics';
 import { isCost } from './workloads';
 
 interface Environment {
     /** The version of each piece of measured software, by name. */
     readonly versions: Record<string, string>;
-    readonly rounds: number;
     readonly areCpusKeptAwake: boolean;
 }
 
@@ -20,13 +19,13 @@ machine, waking a CPU can take longer than a request to Redis, and that delay va
 `;
 
 /** Renders docs/benchmarks.md. */
-export function renderReport(sections: readonly string[], { versions, rounds, areCpusKeptAwake }: Environment): string {
+export function renderReport(sections: readonly string[], { versions, areCpusKeptAwake }: Environment): string {
     const software = Object.entries(versions).map(([name, version]) => `${name} ${version}`);
     return `# Benchmarks
 
 ![${CHART_TITLE}](benchmarks.svg)
 
-This page compares this lock with other Redis locks for Node.js. \`npm run bench\` generates the page, in about ten \
+This page compares this lock with other Redis locks for Node.js. \`npm run bench\` generates the page, in about five \
 minutes. The absolute figures depend on the machine, so run the benchmark on yours before you \
 [plan capacity](operations.md#capacity).
 
@@ -36,13 +35,16 @@ A _caller_ is a loop that acquires a lock and releases it. A _grant_ is one succ
 time from requesting a lock to getting it, and p50 and p99 are the median and the 99th percentile of the waits. \
 [Method](#method) defines the command and CPU columns, and the terms "loopback" and "simulated network".
 
-Each measurement runs for ${rounds} rounds. A cell shows the median of the rounds, followed in parentheses by the \
-lowest and the highest result. More grants per second are better. For waits, commands and CPU time, lower is better.
+Each measurement is repeated in rounds. A cell shows the median of the rounds, followed in parentheses by their \
+lower and upper quartile. More grants per second are better. For waits, commands and CPU time, lower is better.
 
-A row in bold divides one lock's figure by another's. "Best library" is the best of the packages that you can install, \
+A row in bold divides one lock's figure by another's within each round, and shows the median and the quartiles of \
+these ratios. The result can therefore differ from the ratio of the two cells above it. If the range includes 1, as in \
+"1.02× (0.97–1.05)", the run does not show that the two locks differ.
+
+"Best library" is the best of the packages that you can install, \
 and "best other lock" also includes the bare SET NX, if the table has it. The best one is chosen separately for each \
-column, and the cell names it. The parentheses show the lowest and the highest ratio that a single round had. If that range includes 1, \
-as in "1.02× (0.97–1.05)", the run does not show that the two locks differ.
+column, and the cell names it.
 
 ## The other locks and their settings
 
@@ -75,11 +77,12 @@ compete for a key are spread over four clients, and each client has its own conn
 - "On loopback" means that the clients connect directly to a local server. The simulated network is a local TCP proxy \
 that delays the traffic in both directions.
 - After a warm-up, every round measures each row of a table in turn, and the next round reverses the order. A disturbance \
-on the machine therefore affects all rows alike.
+on the machine therefore affects all rows alike. Rounds with contention are longer and fewer, because each must \
+last long enough to serve the whole queue.
 - Another machine, or another run on a shared host, can differ by more than the range in parentheses.
 - Under contention, a round begins once all callers are running. When it ends, the callers make no new requests, but \
 those that are still waiting are served, and their waits count. So a wait as long as the round means that a caller got \
-the lock only because the others had stopped.
+the lock only because the others had stopped. In a longer round, that caller could have waited longer still.
 - "Commands per grant" counts the commands that the clients send, including the release and all unsuccessful attempts. \
 A script counts as one command.
 - "Redis CPU per grant" is the CPU time of the Redis process, divided by the number of grants. It includes the scripts \
@@ -104,22 +107,25 @@ ${scenario.description}${scenario.legend ? `\n\n${scenario.legend}` : ''}
 
 ${rows.map((cells) => `| ${cells.join(' | ')} |`).join('\n')}
 
-Each round lasted ${scenario.roundMs / 1000} s. A round trip to Redis took ${formatNumber(roundTripMs, 2)} ms.
+Each row was measured ${scenario.rounds === 1 ? 'once' : `${scenario.rounds} times`} for ${scenario.roundMs / 1000} s. \
+A round trip to Redis took ${formatNumber(roundTripMs, 2)} ms.
 `;
 }
 
 function renderFigure(samples: readonly number[]): string {
     const { value, low, high } = estimate(samples);
+    if (samples.length === 1) return formatNumber(value);
     return `${formatNumber(value)} (${formatNumber(low)}–${formatNumber(high)})`;
 }
 
 function renderRatio({ of, to }: Ratio, series: readonly Series[], column: string): string {
     const samplesOf = ({ name }: LockAdapter): number[] =>
         series.find((row) => row.name === name)?.samples[column] ?? [];
-    const ascending = to.toSorted((a, b) => median(samplesOf(a)) - median(samplesOf(b)));
-    const best = ascending.at(isCost(column) ? 0 : -1);
+    const ratios = to.map((other) => ({ name: other.name, ...estimateRatio(samplesOf(of), samplesOf(other)) }));
+    // The best of the other locks is the one that gives the least favorable ratio.
+    const best = ratios.toSorted((a, b) => a.value - b.value).at(isCost(column) ? -1 : 0);
     if (best === undefined) return '';
-    const { value, low, high } = estimateRatio(samplesOf(of), samplesOf(best));
+    const { value, low, high } = best;
     const divisor = to.length === 1 ? '' : `<br>${best.name}`;
     return `**${formatRatio(value)}×** (${formatRatio(low)}–${formatRatio(high)})${divisor}`;
 }

@@ -1,6 +1,6 @@
 /**
  * Compares this lock with other Redis locks, and writes docs/benchmarks.md and
- * docs/benchmarks.svg. A full run takes about ten minutes and needs an otherwise idle machine.
+ * docs/benchmarks.svg. A full run takes about five minutes and needs an otherwise idle machine.
  *
  *     npm run bench -- [--only contended,uncontended] [--rounds 1] [--allow-idle]
  *
@@ -23,9 +23,6 @@ import { renderReport, renderSection } from './report';
 import { SCENARIOS } from './scenarios';
 import type { Scenario } from './scenarios';
 
-/** Odd, so that the median is a measured value. */
-const DEFAULT_ROUNDS = 5;
-
 const REPORT_PATH = 'docs/benchmarks.md';
 const CHART_PATH = 'docs/benchmarks.svg';
 
@@ -34,9 +31,9 @@ async function main(): Promise<void> {
         options: { only: { type: 'string' }, rounds: { type: 'string' }, 'allow-idle': { type: 'boolean' } },
     });
     const names = values.only?.split(',') ?? Object.keys(SCENARIOS);
-    const scenarios = new Map(names.map((name) => [name, selectScenario(name)]));
-    const rounds = Number(values.rounds ?? DEFAULT_ROUNDS);
-    if (!Number.isInteger(rounds) || rounds % 2 !== 1) throw new Error('--rounds must be a positive odd integer.');
+    const rounds = values.rounds === undefined ? undefined : Number(values.rounds);
+    if (rounds !== undefined && rounds % 2 !== 1) throw new Error('--rounds must be a positive odd integer.');
+    const scenarios = new Map(names.map((name) => [name, selectScenario(name, rounds)]));
     const peerVersions = installPeers();
     const deployments = await startDeployments();
     const areCpusKeptAwake = values['allow-idle'] !== true && keepCpusAwake();
@@ -46,7 +43,7 @@ async function main(): Promise<void> {
         const deployment = deployments[scenario.deployment];
         if (['replicated', 'redlock'].includes(scenario.deployment)) await waitForGracePeriod(deployments.replicated);
         const startedAt = performance.now();
-        const series = await measure(scenario, deployment, rounds);
+        const series = await measure(scenario, deployment);
         const result = { scenario, series, roundTripMs: await measureRoundTrip(deployment) };
         results.set(name, result);
         console.log(`${renderSection(result)}Took ${Math.round((performance.now() - startedAt) / 1000)} s.\n`);
@@ -57,16 +54,16 @@ async function main(): Promise<void> {
     const versions = { 'Node.js': process.versions.node, Redis: redisVersion, ...peerVersions };
     writeFileSync(CHART_PATH, renderChart(results));
     const sections = [...results.values()].map(renderSection);
-    writeFileSync(REPORT_PATH, renderReport(sections, { versions, rounds, areCpusKeptAwake }));
+    writeFileSync(REPORT_PATH, renderReport(sections, { versions, areCpusKeptAwake }));
     execFileSync('npx', ['prettier', '--write', REPORT_PATH]);
 }
 
-function selectScenario(name: string): Scenario {
+function selectScenario(name: string, rounds: number | undefined): Scenario {
     const scenario = new Map<string, Scenario>(Object.entries(SCENARIOS)).get(name);
     if (scenario === undefined) {
         throw new Error(`Unknown scenario "${name}". Choose from: ${Object.keys(SCENARIOS).join(', ')}.`);
     }
-    return scenario;
+    return { ...scenario, rounds: rounds ?? scenario.rounds };
 }
 
 /** With the failover options or Redlock, a server grants nothing for one TTL after it starts. */

@@ -28,7 +28,12 @@ export interface Scenario {
     readonly adapters: readonly LockAdapter[];
     readonly ratios: readonly Ratio[];
     readonly workloads: readonly Workload[];
+    /** Odd, so that the median is a measured value. */
+    readonly rounds: number;
+    /** As short as the workload allows, so that the figures of one round see the machine in the same state. */
     readonly roundMs: number;
+    /** For a workload that warms up within each round. */
+    readonly skipsWarmUp?: boolean;
 }
 
 /** A row that divides the figures of one adapter by those of another, or by the best of several in each column. */
@@ -69,13 +74,14 @@ The row "PUBLISH limit" is not a distributed lock. It keeps its queue in local m
 one \`PUBLISH\`. It shows the best speed that a lock could reach if every handover to the next holder goes through \
 Redis.`,
         deployment: 'network',
-        adapters: [thisLock, ...withBothSettings(LIBRARIES), bareLock, publishLimit],
+        adapters: [thisLock, ...OTHER_LOCKS, publishLimit],
         ratios: [
-            { of: thisLock, to: [...withBothSettings(LIBRARIES), bareLock] },
+            { of: thisLock, to: OTHER_LOCKS },
             { of: thisLock, to: [publishLimit] },
         ],
         workloads: [contended(50, 5, (client) => client.acquire('contended'))],
-        roundMs: 2500,
+        rounds: 5,
+        roundMs: 1000,
     },
     processes: {
         title: 'One contended key, from separate processes',
@@ -85,7 +91,8 @@ would. This shows whether the previous table depends on the callers sharing one 
         adapters: PROCESS_ADAPTERS,
         ratios: [{ of: thisLock, to: LIBRARIES }],
         workloads: [contendedInProcesses(50, 5)],
-        roundMs: 2500,
+        rounds: 3,
+        roundMs: 1000,
     },
     fewCallers: {
         title: 'One key with four callers',
@@ -96,20 +103,22 @@ grant.`,
         adapters: [thisLock, ...OTHER_LOCKS],
         ratios: [{ of: thisLock, to: OTHER_LOCKS }],
         workloads: [contended(4, 5, (client) => client.acquire('few'))],
-        roundMs: 1000,
+        rounds: 7,
+        roundMs: 300,
     },
     hotKey: {
         title: 'Hot key with an empty critical section',
         description: `50 callers on loopback compete for one key. Each caller releases the lock as soon as it has it, and \
 requests it again. This lock passes the key to the next waiter every time. A polling lock lets the previous holder take \
 the key straight back, which is quicker but leaves the other callers waiting. A caller counts as served if it gets the \
-lock at least once in a round.`,
+lock at least once in a round. The rounds are short, and a polling lock would serve more callers in a longer one.`,
         legend: 'Higher is better in both columns.',
         deployment: 'loopback',
         adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
         ratios: [{ of: thisLock, to: withBothSettings(OTHER_LOCKS) }],
         workloads: [hotKey(50)],
-        roundMs: 1000,
+        rounds: 7,
+        roundMs: 150,
     },
     overload: {
         title: 'Overload',
@@ -139,7 +148,9 @@ therefore starts its work, but cannot complete it.`,
         ],
         ratios: [],
         workloads: [overload],
+        rounds: 1,
         roundMs: 1500,
+        skipsWarmUp: true,
     },
     transfers: {
         title: 'Two random keys of 20',
@@ -150,7 +161,8 @@ redis-semaphore cannot lock several keys in one call, so the benchmark locks the
         adapters: [thisLock, ...LIBRARIES],
         ratios: [{ of: thisLock, to: LIBRARIES }],
         workloads: [contended(50, 5, (client) => client.acquireAll(randomKeyPair(20)))],
-        roundMs: 2000,
+        rounds: 7,
+        roundMs: 500,
     },
     starvation: {
         title: 'A 10-key caller among single-key callers',
@@ -161,7 +173,8 @@ its keys only when the others stopped at the end of the round.`,
         adapters: [thisLock, ...LIBRARIES],
         ratios: [],
         workloads: [starvation(10, 40, 5)],
-        roundMs: 2000,
+        rounds: 3,
+        roundMs: 1000,
     },
     freeKeys: {
         title: 'Several free keys',
@@ -174,7 +187,8 @@ The acquisition and the release each need a round trip, so the ideal is 2.`,
         adapters: [thisLock, redlock],
         ratios: [{ of: thisLock, to: [redlock] }],
         workloads: [2, 100].map(uncontendedMultiKey),
-        roundMs: 500,
+        rounds: 5,
+        roundMs: 100,
     },
     uncontended: {
         title: 'Uncontended locks',
@@ -189,7 +203,8 @@ auto-pipelining does.`,
         adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
         ratios: UNCONTENDED_RATIOS,
         workloads: [1, 100].map(uncontended),
-        roundMs: 700,
+        rounds: 21,
+        roundMs: 80,
     },
     cluster: {
         title: 'Uncontended locks in a Cluster',
@@ -199,7 +214,8 @@ spread over all three. This lock combines its requests into fewer socket writes 
         adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
         ratios: UNCONTENDED_RATIOS,
         workloads: [1, 100].map(uncontended),
-        roundMs: 600,
+        rounds: 15,
+        roundMs: 80,
     },
     failover: {
         title: 'Failover options',
@@ -218,7 +234,8 @@ each acquisition takes longer by the round trip between your primary and its rep
             { of: withReplica, to: [defaultOptions] },
         ],
         workloads: [1, 100].map(uncontended),
-        roundMs: 600,
+        rounds: 11,
+        roundMs: 80,
     },
     redlock: {
         title: 'Redlock',
@@ -232,7 +249,8 @@ sure that the next holder gets a higher [fencing token](design.md#fencing-tokens
         adapters: [thisLock, ...withBothSettings([redlock])],
         ratios: [{ of: thisLock, to: withBothSettings([redlock]) }],
         workloads: [1, 100].map(uncontended),
-        roundMs: 600,
+        rounds: 11,
+        roundMs: 80,
     },
 } satisfies Record<string, Scenario>;
 

@@ -1,6 +1,6 @@
 const SIGNIFICANT_DIGITS = 3;
 
-/** A figure, with the lowest and the highest value that it had in a round. */
+/** The median of a figure's rounds, with their lower and upper quartile. */
 export interface Estimate {
     readonly value: number;
     readonly low: number;
@@ -8,17 +8,12 @@ export interface Estimate {
 }
 
 export function estimate(samples: readonly number[]): Estimate {
-    return { value: median(samples), low: Math.min(...samples), high: Math.max(...samples) };
+    return { value: median(samples), low: quantile(samples, 0.25), high: quantile(samples, 0.75) };
 }
 
-/**
- * Divides one median by another. The range is that of the ratios within each round, which always contains the result.
- * The samples are first rounded as they are printed, so that a reader who divides the printed figures gets the same.
- */
+/** Divides within each round, so that a change in the machine's speed between rounds cancels out. */
 export function estimateRatio(dividends: readonly number[], divisors: readonly number[]): Estimate {
-    const divide = (dividend: number, divisor = NaN): number => roundFigure(dividend) / roundFigure(divisor);
-    const ratios = dividends.map((dividend, round) => divide(dividend, divisors[round]));
-    return { ...estimate(ratios), value: divide(median(dividends), median(divisors)) };
+    return estimate(dividends.map((dividend, round) => dividend / (divisors[round] ?? NaN)));
 }
 
 /** The value below which the given fraction of the values lie. */
@@ -38,8 +33,4 @@ export function sum(values: readonly number[]): number {
 /** Formats a number with thousands separators. */
 export function formatNumber(value: number, significantDigits = SIGNIFICANT_DIGITS): string {
     return value.toLocaleString('en-US', { maximumSignificantDigits: significantDigits });
-}
-
-function roundFigure(value: number): number {
-    return Number(formatNumber(value).replaceAll(',', ''));
 }
