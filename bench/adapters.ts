@@ -41,11 +41,13 @@ interface LockMethods {
     readonly acquire: (key: string, signal?: AbortSignal) => Promise<Release>;
     /** Waits until it holds every key. */
     readonly acquireAll: (keys: readonly string[]) => Promise<Release>;
+    /** Waits until it holds `weight` of a semaphore's `permits`. */
+    readonly acquirePermits: (key: string, permits: number, weight: number) => Promise<Release>;
 }
 
 export type Release = () => Promise<unknown>;
 
-/** `acquireAll` defaults to acquiring the keys one at a time. */
+/** `acquireAll` defaults to acquiring the keys one at a time, and `acquirePermits` to an error. */
 type Implementation = Pick<LockMethods, 'acquire'> & Partial<LockMethods>;
 
 export type Connection = Redis | Cluster;
@@ -110,7 +112,11 @@ export function thisLockWith(name: string, settings: Settings): LockAdapter {
             const lease = await lock.acquire(null, keys, { timeout: Infinity });
             return () => lease.release();
         };
-        return { acquire, acquireAll: acquire };
+        const acquirePermits = async (key: string, permits: number, weight: number): Promise<Release> => {
+            const lease = await lock.acquire(null, key, { timeout: Infinity, permits, weight });
+            return () => lease.release();
+        };
+        return { acquire, acquireAll: acquire, acquirePermits };
     });
 }
 
@@ -171,14 +177,21 @@ function redisLockAdapter(
     };
 }
 
-function toClient({ acquire, acquireAll }: Implementation, close: LockClient['close']): LockClient {
+function toClient(
+    { acquire, acquireAll, acquirePermits = refusePermits }: Implementation,
+    close: LockClient['close'],
+): LockClient {
     // Sorted order prevents deadlocks.
     const acquireOneByOne = async (keys: readonly string[]): Promise<Release> => {
         const releases: Release[] = [];
         for (const key of keys.toSorted()) releases.push(await acquire(key));
         return releaseAll(releases);
     };
-    return { acquire, acquireAll: acquireAll ?? acquireOneByOne, close };
+    return { acquire, acquireAll: acquireAll ?? acquireOneByOne, acquirePermits, close };
+}
+
+function refusePermits(): never {
+    throw new Error('This adapter has no semaphore.');
 }
 
 function releaseAll(releases: readonly Release[]): Release {

@@ -22,21 +22,39 @@ export function installPeers(): Record<string, string> {
 }
 
 interface RedisSemaphoreModule {
-    readonly Mutex: new (
+    readonly Mutex: new (redis: Connection, key: string, options: object) => RedisSemaphoreLock;
+    readonly Semaphore: new (redis: Connection, key: string, permits: number, options: object) => RedisSemaphoreLock;
+    readonly MultiSemaphore: new (
         redis: Connection,
         key: string,
+        permits: number,
+        weight: number,
         options: object,
-    ) => { acquire(): Promise<void>; release: Release };
+    ) => RedisSemaphoreLock;
+}
+
+interface RedisSemaphoreLock {
+    acquire(): Promise<void>;
+    readonly release: Release;
 }
 
 export const redisSemaphore = ioredisAdapter('redis-semaphore', ([redis]) => {
-    const { Mutex } = requirePeer('redis-semaphore') as RedisSemaphoreModule;
+    const { Mutex, Semaphore, MultiSemaphore } = requirePeer('redis-semaphore') as RedisSemaphoreModule;
     const options = { lockTimeout: TTL_MS, acquireTimeout: Infinity, retryInterval: PEER_POLL_INTERVAL_MS };
     return {
         acquire: async (key) => {
             const mutex = new Mutex(redis, key, options);
             await mutex.acquire();
             return () => mutex.release();
+        },
+        acquirePermits: async (key, permits, weight) => {
+            // Both classes count their permits in the same Redis key.
+            const semaphore =
+                weight === 1
+                    ? new Semaphore(redis, key, permits, options)
+                    : new MultiSemaphore(redis, key, permits, weight, options);
+            await semaphore.acquire();
+            return () => semaphore.release();
         },
     };
 });

@@ -48,7 +48,8 @@ column, and the cell names it.
 
 ## The other locks and their settings
 
-- **redis-semaphore** uses its \`Mutex\` with the default \`retryInterval\` of ${PEER_POLL_INTERVAL_MS} ms. It keeps its \
+- **redis-semaphore** uses its \`Mutex\`, \`Semaphore\` or \`MultiSemaphore\`, \
+with the default \`retryInterval\` of ${PEER_POLL_INTERVAL_MS} ms. It keeps its \
 automatic renewal, as this lock does.
 - **redlock** uses a \`retryDelay\` of ${PEER_POLL_INTERVAL_MS} ms instead of its default of 200 ms, which would leave a \
 released lock idle for much longer. It also has a \`retryJitter\` of ${PEER_POLL_INTERVAL_MS / 2} ms, because its \

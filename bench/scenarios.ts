@@ -7,6 +7,7 @@ import { PROCESS_ADAPTERS, PROCESSES } from './processes';
 import {
     contended,
     contendedInProcesses,
+    freePermits,
     hotKey,
     OVERLOAD,
     overload,
@@ -14,6 +15,7 @@ import {
     starvation,
     uncontended,
     uncontendedMultiKey,
+    weighted,
 } from './workloads';
 import type { Workload } from './workloads';
 
@@ -215,6 +217,46 @@ spread over all three. This lock combines its requests into fewer socket writes 
         ratios: UNCONTENDED_RATIOS,
         workloads: [1, 100].map(uncontended),
         rounds: 15,
+        roundMs: 80,
+    },
+    semaphore: {
+        title: 'A contended semaphore',
+        description: `48 callers compete for 5 permits across the simulated network, and each holds its permit for 5 ms. \
+This lock reserves a released permit for the first waiter, and the permit is idle for the round trip in which that \
+waiter claims it. The longer a permit is held, the less that round trip matters. redis-semaphore gives the permit to \
+whichever caller polls next.`,
+        deployment: 'network',
+        adapters: [thisLock, redisSemaphore],
+        ratios: [{ of: thisLock, to: [redisSemaphore] }],
+        workloads: [contended(48, 5, (client) => client.acquirePermits('permits', 5, 1))],
+        rounds: 7,
+        roundMs: 500,
+    },
+    weights: {
+        title: 'A semaphore with weights',
+        description: `24 callers compete for 16 permits across the simulated network, and hold them for 20 ms. Eight \
+callers take 1 permit at a time, eight take 2, and eight take 12. This lock serves them in order, so it leaves permits \
+idle until there are enough for a heavy caller. redis-semaphore admits any caller that fits, so light callers can keep \
+the heavy ones out.`,
+        legend: `"Permits/s" counts each grant with its weight. A caller counts as served if it gets its permits at least \
+once in a round. Higher is better in both columns.`,
+        deployment: 'network',
+        adapters: [thisLock, redisSemaphore],
+        ratios: [{ of: thisLock, to: [redisSemaphore] }],
+        workloads: [weighted(16, [1, 2, 12], 8, 20)],
+        rounds: 5,
+        roundMs: 700,
+    },
+    freePermits: {
+        title: 'Free permits',
+        description: `One or 100 callers share one client on loopback, and one semaphore that has permits for all of them. \
+Each caller takes a permit and releases it immediately. redis-semaphore updates one sorted set. This lock also checks \
+the wait queue, issues a fencing token, and maintains the key that keeps exclusive callers out.`,
+        deployment: 'loopback',
+        adapters: [thisLock, ...withBothSettings([redisSemaphore])],
+        ratios: [{ of: thisLock, to: withBothSettings([redisSemaphore]), label: redisSemaphore.name }],
+        workloads: [1, 100].map(freePermits),
+        rounds: 21,
         roundMs: 80,
     },
     failover: {

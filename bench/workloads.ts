@@ -28,6 +28,7 @@ type Acquire = (client: LockClient) => Promise<Release>;
 /** The columns of the workloads with contention. */
 export const COLUMN = {
     grantRate: 'Grants/s',
+    permitRate: 'Permits/s',
     p50Wait: 'p50 wait (ms)',
     p99Wait: 'p99 wait (ms)',
     commands: 'Commands per grant',
@@ -53,9 +54,18 @@ let keySequence = 0;
 
 /** Callers acquire a new key and release it immediately. */
 export function uncontended(callers: number): Workload {
+    return withoutWaiting(callers, (client) => client.acquire(newKey()));
+}
+
+/** Callers take a permit of one semaphore, which has enough for all of them, and release it immediately. */
+export function freePermits(callers: number): Workload {
+    return withoutWaiting(callers, (client) => client.acquirePermits('free-permits', 2 * callers, 1));
+}
+
+function withoutWaiting(callers: number, acquire: Acquire): Workload {
     return async ({ clients: [client] }, durationMs, deployment) => {
         const cpuBefore = await readServerCpu(deployment);
-        const { cycles, elapsedMs } = await runCycles(callers, durationMs, () => client.acquire(newKey()));
+        const { cycles, elapsedMs } = await runCycles(callers, durationMs, () => acquire(client));
         const cpuMicros = (await readServerCpu(deployment)) - cpuBefore;
         return {
             [columnFor(callers, COLUMN.grantRate)]: (1000 * cycles) / elapsedMs,
@@ -102,6 +112,28 @@ export function contendedInProcesses(callers: number, workMs: number): Workload 
     };
 }
 
+/** Like {@link contended} on one semaphore, with a group of callers for each of the weights. */
+export function weighted(permits: number, weights: readonly number[], groupSize: number, workMs: number): Workload {
+    return async ({ clients }, durationMs, deployment) => {
+        const runGroup = async (weight: number): Promise<{ logs: CallerLog[]; permitRate: number }> => {
+            const acquire: Acquire = (client) => client.acquirePermits('weighted', permits, weight);
+            const logs = await runCallers(clients, groupSize, workMs, durationMs, acquire);
+            return { logs, permitRate: weight * grantRate(logs, durationMs) };
+        };
+        const [groups, commands, cpuMicros] = await Promise.all([
+            Promise.all(weights.map(runGroup)),
+            countCommands(durationMs, deployment.admins),
+            measureServerCpu(deployment, durationMs),
+        ]);
+        const logs = groups.flatMap((group) => group.logs);
+        return {
+            [COLUMN.permitRate]: sum(groups.map(({ permitRate }) => permitRate)),
+            [COLUMN.served]: percentServed(logs),
+            ...contentionFigures(logs, commands, cpuMicros, durationMs),
+        };
+    };
+}
+
 /** One caller wants all of `keyCount` keys, while each of the others wants a random one of them. */
 export function starvation(keyCount: number, singleKeyCallers: number, workMs: number): Workload {
     const keyAt = (index: number): string => `starvation:${index}`;
@@ -126,7 +158,7 @@ export function hotKey(callers: number): Workload {
         const logs = await runCallers(clients, callers, 0, durationMs, (client) => client.acquire('hot'));
         return {
             [COLUMN.grantRate]: grantRate(logs, durationMs),
-            [COLUMN.served]: (100 * logs.filter(({ grants }) => grants > 0).length) / callers,
+            [COLUMN.served]: percentServed(logs),
         };
     };
 }
@@ -230,6 +262,10 @@ function contentionFigures(
 
 function grantRate(logs: readonly CallerLog[], durationMs: number): number {
     return (1000 * sum(logs.map(({ grants }) => grants))) / durationMs;
+}
+
+function percentServed(logs: readonly CallerLog[]): number {
+    return (100 * logs.filter(({ grants }) => grants > 0).length) / logs.length;
 }
 
 /** The CPU time of the servers within the window of the callers that start now, in µs. */
