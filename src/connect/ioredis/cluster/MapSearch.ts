@@ -14,7 +14,7 @@ import type { Answer, KnownCluster, View } from './trustPolicy';
 
 /** How many addresses a round asks at most. This limits the connections that a client opens during an outage. */
 const NODES_PER_ROUND = 3;
-const SEEDS_PER_ROUND = 3;
+const SEEDS_PER_ROUND = 2;
 
 /** If a node has not answered after this time, the round goes on. The answer still counts when it arrives. */
 const HEAD_START_MS = 200;
@@ -23,6 +23,7 @@ const HEAD_START_MS = 200;
 export interface SearchOwner {
     readonly known: KnownCluster;
     findNode(location: Location): ClusterNode | undefined;
+    isUnreachablePrimary(location: Location): boolean;
     /**
      * Called once, when the search ends.
      *
@@ -78,8 +79,12 @@ export class MapSearch {
     }
 
     async #askForNextMap(): Promise<void> {
+        // The client keeps reconnecting to an unreachable primary anyway, so a round need not dial it too.
+        const isUnreachable = ({ location }: Source): boolean => this.#owner.isUnreachablePrimary(location);
+        for (const node of this.#nodes.filter(isUnreachable)) node.latest = undefined;
+        const nodes = rotate(this.#nodes, NODES_PER_ROUND).filter((node) => !isUnreachable(node));
         await this.#askInTurn([
-            ...rotate(this.#nodes, NODES_PER_ROUND).map((node) => () => this.#askNode(node)),
+            ...nodes.map((node) => () => this.#askNode(node)),
             ...rotate(this.#seedRotation, SEEDS_PER_ROUND).map((seed) => () => this.#askSeed(seed)),
         ]);
         if (this.#status === 'searching' && this.#seemsReplaced()) void this.#confirmReplacement();

@@ -30,7 +30,7 @@ export interface View {
 /** The result of asking one address for its view. */
 export type Answer = View | { readonly kind: 'failed'; readonly fault: Fault };
 
-/** One entry for each known node and for each seed. An entry is undefined if that address has not been asked yet. */
+/** One entry for each known node and for each seed. An entry is undefined if that address has not been asked. */
 export interface Answers {
     readonly ofNodes: readonly (Answer | undefined)[];
     readonly ofSeeds: readonly (Answer | undefined)[];
