@@ -52,6 +52,7 @@ suite('A waiter that is sent a handoff with the nonce of its poll', () => {
             close: () => undefined,
             subscribe: async (_channel: string, onMessage: typeof publish) => void (publish = onMessage),
             mayHaveRunSince: () => true,
+            currentAddressOf: (address: string) => address,
             run: async () => 1,
             runReplicated,
         };
