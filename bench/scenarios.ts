@@ -119,8 +119,9 @@ lock at least once in a round. The rounds are short, and a polling lock would se
         adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
         ratios: [{ of: thisLock, to: withBothSettings(OTHER_LOCKS) }],
         workloads: [hotKey(50)],
-        rounds: 7,
-        roundMs: 150,
+        rounds: 3,
+        // In a much shorter round, even a lock that polls fairly could not serve every caller.
+        roundMs: 700,
     },
     overload: {
         title: 'Overload',
