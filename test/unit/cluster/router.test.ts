@@ -141,13 +141,24 @@ suite('The slot router', () => {
             assert.strictEqual(ownerOfKey(), first.host);
         });
 
-        test('keeps the primary of a slot that has no owner in the new map', async () => {
+        test('keeps a working primary whose slots have no owner in the new map', async () => {
             await open();
-            second.replies[SLOTS] = slotsReply([first], [second]).slice(1);
+            first.replies[SLOTS] = slotsReply([first], [second]).slice(1);
+            second.kill();
+            await waitForQuestions(first, 2);
+            assert.strictEqual(ownerOfKey(), first.host);
+        });
+
+        test('keeps a dead primary whose address the Cluster has lost, until the Cluster forgets it', async () => {
+            await open();
+            const others = slotsReply([first], [second]).slice(1);
+            second.replies[SLOTS] = [[0, 8191, ['', 0, first.id]], ...others];
             first.kill();
             await run();
             await waitForQuestions(second, 2);
             assert.strictEqual(ownerOfKey(), first.host);
+            second.replies[SLOTS] = others;
+            await waitFor(async () => (await driver.primaries()).length, 1);
         });
 
         test('is not held up by a silent node, and ignores its stale map when it arrives', async () => {
