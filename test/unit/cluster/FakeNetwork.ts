@@ -38,6 +38,11 @@ export class FakeNode {
         this.replies = { 'cluster info': 'cluster_state:ok', eval: host };
     }
 
+    /** A host name that resolves to the node's IP address. */
+    get name(): string {
+        return `${this.host}.example`;
+    }
+
     get address(): string {
         return `${this.host}:${PORT}`;
     }
@@ -74,7 +79,9 @@ export class FakeNetwork {
     }
 
     readonly createClient = (location: Location): NodeClient =>
-        new FakeClient(this.nodes.find(({ host }) => host === location.host) as FakeNode) as unknown as NodeClient;
+        new FakeClient(
+            this.nodes.find(({ host, name }) => [host, name].includes(location.host)) as FakeNode,
+        ) as unknown as NodeClient;
 }
 
 class FakeClient extends EventEmitter {
@@ -88,6 +95,10 @@ class FakeClient extends EventEmitter {
     constructor(node: FakeNode) {
         super();
         this.#node = node;
+    }
+
+    get stream(): object {
+        return { remoteAddress: this.#node.host, on: () => undefined, destroy: () => undefined };
     }
 
     call(...words: string[]): Promise<unknown> {

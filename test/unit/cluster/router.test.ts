@@ -60,7 +60,7 @@ suite('The slot router', () => {
     const ownerOfKey = (): string | undefined => driver.primaryOf(KEY)?.location.host;
 
     /** Connects to the second primary only. */
-    async function open(seeds = [service], timeoutMs = NEVER_MS): Promise<void> {
+    async function open(seeds: { host: string }[] = [service], timeoutMs = NEVER_MS): Promise<void> {
         const locations = seeds.map(({ host }) => ({ host, port: PORT }));
         driver = new ClusterDriver(new Dialer(locations, timeoutMs, network.createClient), 'seeds');
         driver.start(NEVER_MS, {
@@ -317,6 +317,21 @@ suite('The slot router', () => {
             await run();
             assert.strictEqual(ownerOfKey(), first.host);
         });
+
+        for (const usesName of ['the seed', 'the slot map']) {
+            test(`stays with its last node if the seed was a node, which only ${usesName} calls by name`, async () => {
+                if (usesName === 'the slot map') {
+                    const named = [0, 8191, [first.name, PORT, first.id, ['ip', first.host]]];
+                    for (const { replies } of network.nodes) replies[SLOTS] = [named, slotsReply([first], [second])[1]];
+                }
+                await open([{ host: usesName === 'the seed' ? first.name : first.host }]);
+                reportDown(second);
+                pointElsewhere(first);
+                assert.strictEqual(await run(), 'failed');
+                await waitForQuestions(second, 4);
+                assert.strictEqual(replacements, 0);
+            });
+        }
 
         test('stays if the last of our nodes answers only on a new connection', async () => {
             await open([first], 500);

@@ -30,6 +30,8 @@ export interface SearchOwner {
      * @param askedAt when the map was requested, on the monotonic clock
      */
     onMapFound(map: SlotMap, askedAt: number): void;
+    /** A seed has answered at this IP address. */
+    onSeedReached(location: Location): void;
     /** No seed has given the client a first map. */
     onSeedsFailed(fault: Fault): void;
 }
@@ -127,7 +129,7 @@ export class MapSearch {
 
     /** A seed is always asked over a new connection, because its name may lead to another node by now. */
     #askSeed(seed: Source): Promise<Answer> {
-        const view = this.#dialer.resolveSeed(seed.location).then((location) => this.#readOverNewConnection(location));
+        const view = this.#dialer.resolveSeed(seed.location).then((location) => this.#readFromSeed(location));
         return this.#record(seed, view);
     }
 
@@ -171,6 +173,14 @@ export class MapSearch {
 
     #readOverNewConnection(location: Location): Promise<View | undefined> {
         return this.#dialer.withConnection(location, (client) => this.#read(client, location));
+    }
+
+    #readFromSeed(location: Location): Promise<View | undefined> {
+        return this.#dialer.withConnection(location, async (client) => {
+            const view = await this.#read(client, location);
+            this.#owner.onSeedReached({ host: client.stream?.remoteAddress ?? location.host, port: location.port });
+            return view;
+        });
     }
 
     async #read(client: NodeClient, location: Location): Promise<View> {
