@@ -32,6 +32,7 @@ const OTHER = mapOf('10.0.0.1=x 10.0.0.2=y');
 const up: Answer = { kind: 'up', map: OURS };
 const down: Answer = { kind: 'down', map: OURS };
 const other: Answer = { kind: 'up', map: OTHER };
+const alias: Answer = { kind: 'up', map: OTHER, reachedAt: `10.0.0.1:${PORT}` };
 const otherDown: Answer = { kind: 'down', map: OTHER };
 const third: Answer = { kind: 'up', map: mapOf('10.0.0.8=p 10.0.0.9=q') };
 const dead = failure(new Error('connect ECONNREFUSED'));
@@ -85,6 +86,7 @@ suite('The trust policy of a Cluster client', () => {
         ['one of our nodes is at maxclients', 'node', [other, dead, full], [other], false],
         ['a server with another password has the address of a node', 'node', [other, denied], [other], true],
         ['one node remains, but two seeds agree', 'node', [other, other, down], [other, other], true],
+        ['one node remains, and two seeds name one address', 'node', [other, dead, down], [alias, alias], false],
         ['one node remains, and two seeds disagree', 'node', [other, third, down], [other, third], false],
     ] as const) {
         test(`${follows ? 'follows' : 'does not follow'} seeds at the address of a ${seedKind} if ${situation}`, () => {

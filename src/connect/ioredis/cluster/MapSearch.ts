@@ -30,8 +30,8 @@ export interface SearchOwner {
      * @param askedAt when the map was requested, on the monotonic clock
      */
     onMapFound(map: SlotMap, askedAt: number): void;
-    /** A seed has answered at this IP address. */
-    onSeedReached(location: Location): void;
+    /** A seed has answered at this IP address and port. */
+    onSeedReached(address: string): void;
     /** No seed has given the client a first map. */
     onSeedsFailed(fault: Fault): void;
 }
@@ -184,8 +184,12 @@ export class MapSearch {
     #readFromSeed(location: Location): Promise<View | undefined> {
         return this.#dialer.withConnection(location, async (client) => {
             const view = await this.#read(client, location);
-            this.#owner.onSeedReached({ host: client.stream?.remoteAddress ?? location.host, port: location.port });
-            return view;
+            const reachedAt = formatAddress({
+                host: client.stream?.remoteAddress ?? location.host,
+                port: location.port,
+            });
+            this.#owner.onSeedReached(reachedAt);
+            return { ...view, reachedAt };
         });
     }
 

@@ -25,6 +25,8 @@ export interface KnownCluster {
 export interface View {
     readonly kind: 'up' | 'down';
     readonly map: SlotMap;
+    /** For a seed, the IP address and port to which it has led. */
+    readonly reachedAt?: string;
 }
 
 /** The result of asking one address for its view. */
@@ -82,7 +84,9 @@ export function nextMapFrom(known: KnownCluster, answer: Answer | undefined): Sl
 export function findReplacement(known: KnownCluster, { ofNodes, ofSeeds }: Answers): SlotMap | undefined {
     if ([...ofNodes, ...ofSeeds].some((answer) => nextMapFrom(known, answer))) return undefined;
 
-    const candidates = ofSeeds.flatMap((answer) => (answer?.kind === 'up' ? [answer.map] : []));
+    const views = ofSeeds.filter((answer): answer is View => answer?.kind === 'up');
+    // Two names for one address have only one vote.
+    const candidates = [...new Map(views.map(({ reachedAt, map }, index) => [reachedAt ?? index, map])).values()];
     const votesFor = (map: SlotMap): number =>
         candidates.filter((other) => isOurCluster({ ...known, map }, other)).length;
     const [winner] = [...candidates].sort((a, b) => votesFor(b) - votesFor(a));
