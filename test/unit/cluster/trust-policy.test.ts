@@ -85,6 +85,7 @@ suite('The trust policy of a Cluster client', () => {
         ['one of our nodes is loading its data', 'node', [other, dead, loading], [other], false],
         ['one of our nodes is at maxclients', 'node', [other, dead, full], [other], false],
         ['a server with another password has the address of a node', 'node', [other, denied], [other], true],
+        ['most of our nodes reject the password', 'node', [other, denied, denied], [other], false],
         ['one node remains, but two seeds agree', 'node', [other, other, down], [other, other], true],
         ['one node remains, and two seeds name one address', 'node', [other, dead, down], [alias, alias], false],
         ['one node remains, and two seeds disagree', 'node', [other, third, down], [other, third], false],

@@ -8,7 +8,7 @@
  * an operator may replace the Cluster behind them later.
  */
 import { isIP } from 'node:net';
-import { isBusyReply, isReplyError } from '../../failures';
+import { isAccessDenied, isBusyReply, isReplyError } from '../../failures';
 import type { Fault } from '../clientEvents';
 import type { SlotMap } from './SlotMap';
 
@@ -95,7 +95,10 @@ export function findReplacement(known: KnownCluster, { ofNodes, ofSeeds }: Answe
     if (winner === undefined || votesFor(winner) <= countOurs(ofSeeds)) return undefined;
 
     const mayBeReusedAddress = known.hasNodeAsSeed && votesFor(winner) === 1;
-    return countOurs(ofNodes) <= (mayBeReusedAddress ? 0 : ofNodes.length / 2) ? winner : undefined;
+    if (mayBeReusedAddress && countOurs(ofNodes) > 0) return undefined;
+    // One server that denies us access may belong to somebody else. If most do, our own credentials are probably wrong.
+    const denials = ofNodes.filter((answer) => answer?.kind === 'failed' && isAccessDenied(answer.fault.error));
+    return countOurs(ofNodes) + denials.length <= ofNodes.length / 2 ? winner : undefined;
 }
 
 /** A server that is too busy to show its map, for example because it is loading its data, does not count as gone. */
