@@ -6,9 +6,11 @@ import { openConnection } from '../support/connections';
 import { afterTest } from '../support/hooks';
 import { connectionSettings, openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
+import { recordClients } from '../support/recordClients';
 import { RedisServer } from '../support/RedisServer';
 import { assertRejects } from '../support/assertRejects';
 import { SentinelGroup } from '../support/SentinelGroup';
+import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
 import { lockContract } from './lockContract';
 import { clientContract } from './connectionContract';
@@ -49,6 +51,19 @@ suite('Sentinel', () => {
         const { events } = await openConnection(group.settings);
         await group.failOver();
         await waitFor(() => events.slice(0, 2).join(), 'lost,restored');
+    });
+
+    test('asks the Sentinels again at once if they fail after an idle timeout', async () => {
+        const proxy = await TcpProxy.start(group.sentinels[0]?.port ?? assert.fail());
+        const sentinels = [{ host: proxy.host, port: proxy.port }];
+        const original = new Redis({ sentinels, name: 'locks', updateSentinels: false, lazyConnect: true });
+        const clients = recordClients(original);
+        await openConnection({}, original);
+        const client = clients[0] ?? assert.fail();
+        const statusAfterGivingUp = new Promise((resolve) => client.once('end', () => resolve(client.status)));
+        proxy.redirect(1);
+        await (await group.master()).client.client('KILL', 'ID', await client.client('ID'));
+        assert.strictEqual(await statusAfterGivingUp, 'connecting');
     });
 
     test('authenticates to the Sentinels with sentinel_credential', async () => {
