@@ -37,14 +37,16 @@ export function readTlsOptions(settings: Settings): ConnectionOptions {
  */
 export function validateClientCertificate(settings: Settings): void {
     const options = readTlsOptions(settings);
-    for (const [name, expected] of [
-        ['cert', 'a certificate'],
-        ['key', 'an unencrypted private key'],
+    for (const [name, label, expected] of [
+        ['cert', 'CERTIFICATE', 'a certificate'],
+        ['key', 'PRIVATE KEY', 'an unencrypted private key'],
     ] as const) {
         const pem = options[name];
         if (typeof pem !== 'string') continue;
         const isFile = !settings[`tls.${name}`].includes(PEM_BEGIN);
         if (isFile && !/-----END [^-]+-----/.test(pem.slice(pem.lastIndexOf(PEM_BEGIN)))) continue;
+        // A file that holds both the certificate and the key can also end between the two.
+        if (isFile && settings['tls.cert'] === settings['tls.key'] && !pem.includes(label)) continue;
         try {
             createSecureContext({ [name]: pem });
         } catch (error) {

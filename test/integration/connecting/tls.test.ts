@@ -187,6 +187,12 @@ suite('TLS', () => {
         });
     }
 
+    test('a combined file that has only its certificate so far is a transient failure', async () => {
+        const file = writePem(pemOf('cert'));
+        const overrides = { 'options.tls.cert': file, 'options.tls.key': file, 'options.connect_timeout': 200 };
+        assert.isTrue(isTransientError(await assertRejects(openLock({ ...settings, ...overrides }))));
+    });
+
     test('a half-written key file is a transient failure', async () => {
         const overrides = { 'options.tls.key': writePem(pemOf('key').slice(0, 100)), 'options.connect_timeout': 200 };
         assert.isTrue(isTransientError(await assertRejects(openLock({ ...settings, ...overrides }))));
