@@ -123,6 +123,7 @@ suite('Configuration validation', () => {
                 prefix: 'c',
                 key: 'd',
                 'cache.keyPrefix': 'e',
+                USER: 'f',
             }),
         );
     });
