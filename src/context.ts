@@ -41,6 +41,13 @@ export function omittedContextHint(context: LockContext): string {
     return typeof context === 'string' ? ' The context (or null) is the first argument: was it omitted?' : '';
 }
 
+/** Reads a value for the lock's own use. An async `get` is useless here, but its rejection must not end the process. */
+export function readContext(context: IContext, key: string): unknown {
+    const value: unknown = context.get(key);
+    if (value instanceof Promise) value.catch(() => undefined);
+    return value;
+}
+
 export function traceIdOf(context: LockContext): string | undefined {
     const traceId: unknown = isContextObject(context) ? readTraceId(context) : context;
     return typeof traceId === 'string' && traceId !== '' ? traceId : undefined;
@@ -52,7 +59,7 @@ export function traceIdOf(context: LockContext): string | undefined {
  */
 function readTraceId(context: IContext): unknown {
     try {
-        return ContextResolver.getTraceId(context);
+        return ContextResolver.getTraceId({ get: (key: string) => readContext(context, key) });
     } catch {
         return undefined;
     }

@@ -492,6 +492,11 @@ suite('Reentrancy', () => {
         });
     });
 
+    test('a context whose get rejects causes no unhandled rejection', async () => {
+        const lease = await lock.acquire({ get: () => Promise.reject(new Error('no session')) }, 'key');
+        assert.isTrue(await lease.release());
+    });
+
     test('a context that inherits from a lease re-enters', async () => {
         const lease = await lock.acquire(null, 'key');
         assert.strictEqual((await lock.tryAcquire(Object.create(lease) as Lease, 'key'))?.holderId, lease.holderId);
