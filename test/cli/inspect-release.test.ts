@@ -101,6 +101,11 @@ suite('redis-lock', () => {
             assert.deepEqual([await server.client.get('key'), await other.client.get('key')], [null, APPLICATION_DATA]);
         });
 
+        test('release --force fails if one of the values stays', async () => {
+            await server.client.set('key', 'x'.repeat(9000), 'PX', 600_000);
+            assert.include((await onRedlock('release', 'key', '--force')).stderr, 'was not deleted');
+        });
+
         test('release --force deletes every foreign value', async () => {
             await server.client.set('key', 'another value', 'PX', 600_000);
             assert.strictEqual((await onRedlock('release', 'key', '--force')).exitCode, 0);

@@ -74,7 +74,7 @@ async function deleteForeignLock(store: LockStore, key: string): Promise<number>
     const releases = await Promise.all(values.map((value) => store.release(forcedRelease(key, value))));
     // A release deletes the key only if the key still has the value that `inspect` returned. `inspect` truncates a long
     // value, so a key with a long value is never deleted.
-    if (!releases.includes(true)) {
+    if (releases.length === 0 || releases.includes(false)) {
         return fail(`Key "${key}" was not deleted: its value has changed, or is too large to be a lock.`);
     }
     print(`Deleted the foreign lock "${key}".\n\n${STILL_RUNNING_NOTE}`);
