@@ -74,11 +74,7 @@ export class MapSearch {
 
     /** Asks all seeds, and waits for their answers, so that `open` can report the most useful error. */
     async #askForFirstMap(): Promise<void> {
-        // Resolve even the seeds that will not be asked. A seed can have the password or the TLS options for its node.
-        const lookups = new Map(this.#seedRotation.map((seed) => [seed, this.#dialer.resolveSeed(seed.location)]));
-        await waitAtMost(Promise.allSettled(lookups.values()), this.#dialer.timeoutMs);
-        const questions = this.#seedRotation.map((seed) => () => this.#askSeed(seed, lookups.get(seed)));
-        const { answers } = await this.#askInTurn(questions);
+        const { answers } = await this.#askInTurn(this.#seedRotation.map((seed) => () => this.#askSeed(seed)));
         const answer = chooseFirstAnswer(await answers);
         if (answer?.kind === 'failed') this.#owner.onSeedsFailed(answer.fault);
         else this.#endWith(answer?.map, monotonicNow());
@@ -132,7 +128,8 @@ export class MapSearch {
     }
 
     /** A seed is always asked over a new connection, because its name may lead to another node by now. */
-    async #askSeed(seed: Source, lookup = this.#dialer.resolveSeed(seed.location)): Promise<Answer> {
+    async #askSeed(seed: Source): Promise<Answer> {
+        const lookup = this.#dialer.resolveSeed(seed.location);
         // A slow lookup must not use up the time that the server has for its answer.
         await waitAtMost(Promise.allSettled([lookup]), this.#dialer.timeoutMs);
         const view = lookup.then((location) => this.#readFromSeed(location));
