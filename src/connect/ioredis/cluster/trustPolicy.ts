@@ -95,10 +95,10 @@ export function findReplacement(known: KnownCluster, { ofNodes, ofSeeds }: Answe
     if (winner === undefined || votesFor(winner) <= countOurs(ofSeeds)) return undefined;
 
     const mayBeReusedAddress = known.hasNodeAsSeed && votesFor(winner) === 1;
-    if (mayBeReusedAddress && countOurs(ofNodes) > 0) return undefined;
-    // One server that denies us access may belong to somebody else. If most do, our own credentials are probably wrong.
+    if (!mayBeReusedAddress) return countOurs(ofNodes) <= ofNodes.length / 2 ? winner : undefined;
+    // One server that denies us access may belong to somebody else. If half do, our own credentials are probably wrong.
     const denials = ofNodes.filter((answer) => answer?.kind === 'failed' && isAccessDenied(answer.fault.error));
-    return countOurs(ofNodes) + denials.length <= ofNodes.length / 2 ? winner : undefined;
+    return countOurs(ofNodes) === 0 && denials.length < ofNodes.length / 2 ? winner : undefined;
 }
 
 /** A server that is too busy to show its map, for example because it is loading its data, does not count as gone. */
