@@ -333,6 +333,18 @@ suite('The slot router', () => {
             });
         }
 
+        test('stays with its last node if a seed that it has not reached before resolves to a node', async () => {
+            first.kill();
+            await open([service, { host: first.name }]);
+            service.kill();
+            reportDown(second);
+            pointElsewhere(first);
+            first.acceptsConnections = true;
+            assert.strictEqual(await run(), 'failed');
+            await waitForQuestions(second, 4);
+            assert.strictEqual(replacements, 0);
+        });
+
         test('stays if the last of our nodes answers only on a new connection', async () => {
             await open([first], 500);
             for (const connection of second.connections) connection.isDropped = true;
