@@ -1,3 +1,4 @@
+import { isPromise } from 'node:util/types';
 import { ContextResolver } from 'pip-services4-components-node';
 import type { IContext } from 'pip-services4-components-node';
 import { badArgument, formatValue } from './errors';
@@ -44,7 +45,7 @@ export function omittedContextHint(context: LockContext): string {
 /** Reads a value for the lock's own use. An async `get` is useless here, but its rejection must not end the process. */
 export function readContext(context: IContext, key: string): unknown {
     const value: unknown = context.get(key);
-    if (value instanceof Promise) value.catch(() => undefined);
+    if (isPromise(value)) value.catch(() => undefined);
     return value;
 }
 
