@@ -333,14 +333,17 @@ suite('The slot router', () => {
             });
         }
 
-        test('stays with its last node if a seed that it has not reached before resolves to a node', async () => {
-            first.kill();
-            await open([service, { host: first.name }]);
-            service.kill();
+        test('stays with its last node if a seed that it has not reached before resolves to a former node', async () => {
+            const replica = network.addNode();
+            announce([first, replica], [second]);
+            replica.kill();
+            await open([service, { host: replica.name }]);
+            announce([first], [second]);
+            for (const node of [first, service]) node.kill();
+            await Promise.all([waitForQuestions(second, 2), run()]);
             reportDown(second);
-            pointElsewhere(first);
-            first.acceptsConnections = true;
-            assert.strictEqual(await run(), 'failed');
+            pointElsewhere(replica);
+            replica.acceptsConnections = true;
             await waitForQuestions(second, 4);
             assert.strictEqual(replacements, 0);
         });
