@@ -10,7 +10,7 @@ export interface Address {
     readonly port: number;
 }
 
-// oxlint-disable-next-line typescript/unbound-method
+// oxlint-disable-next-line typescript/unbound-method -- it is applied to the right receiver below
 const { connect } = Socket.prototype;
 let hostCount = 0;
 
