@@ -6,9 +6,10 @@ import type { Measurement } from '../observability/Telemetry';
 import type { AcquireRequest, LeaseKind } from '../request/AcquireRequest';
 import type { Session, SessionMember } from '../session/Session';
 import type { ListNode } from '../util/LinkedList';
-import { isKeyLost, CAUSE_KEY_GONE } from './Grant';
-import type { Grant, Loss, LossListener } from './Grant';
-import { CAUSE_EXPIRED } from './GrantMonitor';
+import { isKeyLost } from './Grant';
+import type { Grant } from './Grant';
+import { CAUSE_EXPIRED, CAUSE_KEY_GONE } from './GrantMonitor';
+import type { GrantMonitor, Loss, LossListener } from './GrantMonitor';
 import { validateReentry } from './validateReentry';
 import type { LockTerms } from './validateReentry';
 
@@ -52,14 +53,14 @@ export type LeaseFactory<Handle extends AttachedLease> = (
  *       │                               │ (the store no longer had the lock)
  *       └──(the grant is lost)──▶ lost ◀┘
  *
- * The grant knows whether it has ended. This class records only why: the lock is lost if it has a {@link Loss}, and
- * was released if the grant has ended without one.
+ * The monitor knows whether the grant has ended. This class records only why: the lock is lost if it has a
+ * {@link Loss}, and was released if the grant has ended without one.
  */
 export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, SessionMember, LossListener {
     readonly owner: string | undefined;
     readonly permits: number;
     readonly weight: number;
-    readonly #grant: Grant;
+    readonly grant: Grant;
     readonly #createLease: LeaseFactory<Handle>;
     readonly #isElection: boolean;
     readonly #leases = new Set<Handle>();
@@ -77,20 +78,21 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         this.owner = request.owner;
         this.permits = request.permits;
         this.weight = request.weight;
-        this.#grant = grant;
+        this.grant = grant;
         this.#createLease = createLease;
         this.#isElection = request.isElection;
-        grant.beginHold(request, this);
+        grant.monitor.beginHold(request.maxHoldTime, this);
+        grant.holdForAtLeast(request.minHoldTime);
         telemetry.lockAcquired(request.context, request.keys);
         this.#holdMeasurement = telemetry.begin('hold', request.context, request.keys);
     }
 
     get session(): Session {
-        return this.#grant.session;
+        return this.grant.session;
     }
 
-    get holderId(): string {
-        return this.#grant.holderId;
+    get monitor(): GrantMonitor {
+        return this.grant.monitor;
     }
 
     /** The reason that was passed to {@link AcquiredLock.interrupt}, which asks the work to stop but keeps the lock. */
@@ -99,33 +101,24 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
     }
 
     get #isRenewing(): boolean {
-        return this.#grant.renewalTtl > 0;
-    }
-
-    /** Returns undefined unless the key is part of this lock. */
-    fencingTokenFor(key: string): number | undefined {
-        return this.#grant.fencingTokenFor(key);
+        return this.monitor.renewalTtl > 0;
     }
 
     // State
 
-    isHeld(): boolean {
-        return this.#grant.isHeld();
-    }
-
     isReleased(): boolean {
-        return this.#grant.hasEnded && this.#loss === undefined;
+        return this.monitor.hasEnded && this.#loss === undefined;
     }
 
     /** Whether the lock has expired, or the store has reported that it no longer has the lock. */
     isLost(): boolean {
-        this.checkExpiry();
+        this.monitor.checkExpiry();
         return this.#loss !== undefined;
     }
 
     /** Whether the lock was lost because its automatic renewals failed, got no reply, or missed `renewDeadline`. */
     hasMissedRenewal(): boolean {
-        this.checkExpiry();
+        this.monitor.checkExpiry();
         return this.#loss?.hasMissedRenewal === true;
     }
 
@@ -139,35 +132,8 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
 
     /** Creates the `LOCK_LOST` error that explains why the lock is no longer held. */
     notHeldError(): Error {
-        this.checkExpiry();
-        return leaseEndedError('LOCK_LOST', this.#grant.keys, this.#loss?.cause ?? 'was released');
-    }
-
-    // Deadline and renewal
-
-    /** Milliseconds until the deadline, or 0 if the lock is not held. */
-    remaining(): number {
-        return this.#grant.remaining();
-    }
-
-    /** Milliseconds until just before the keys can expire in the store, even if the lock is no longer held. */
-    untilExpiry(): number {
-        return this.#grant.untilExpiry();
-    }
-
-    /** Ends the lock as lost if its deadline has passed, which aborts the signals of its leases. */
-    checkExpiry(): void {
-        this.#grant.checkExpiry();
-    }
-
-    /** Ensures that the signals of the leases abort at the deadline, even if the lock is not renewed automatically. */
-    observeExpiry(): void {
-        this.#grant.observeExpiry();
-    }
-
-    /** @returns whether the lock is still held */
-    renew(ttl: number): Promise<boolean> {
-        return this.#grant.renew(ttl);
+        this.monitor.checkExpiry();
+        return leaseEndedError('LOCK_LOST', this.grant.keys, this.#loss?.cause ?? 'was released');
     }
 
     // Leases
@@ -177,7 +143,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         const lease = this.#createLease(this, request);
         this.#leases.add(lease);
         if (lease.isAffectedByClose) {
-            this.#updateMembershipAndRenewal(Math.max(this.#grant.renewalTtl, lease.autoRenew ? lease.ttl : 0));
+            this.#updateMembershipAndRenewal(Math.max(this.monitor.renewalTtl, lease.autoRenew ? lease.ttl : 0));
         }
         return lease;
     }
@@ -189,7 +155,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
      * @returns whether the lock was held until now
      */
     removeLease(lease: Handle, onRemoval: () => void): Promise<boolean> {
-        this.checkExpiry();
+        this.monitor.checkExpiry();
         // `checkExpiry` may have aborted the lease's signal, and an abort listener may have released the lease.
         if (lease.releaseResult !== undefined) return lease.releaseResult;
         onRemoval();
@@ -202,25 +168,25 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
             this.#reportLossOnce(lease);
         }
         this.#leases.delete(lease);
-        const wasHeld = !this.#grant.hasEnded;
+        const wasHeld = !this.monitor.hasEnded;
         if (this.#leases.size > 0) {
             if (lease.isAffectedByClose) this.onLeaseWithdrawn();
             return wasHeld;
         }
         if (wasHeld) {
             const wasRenewing = this.#isRenewing;
-            this.#grant.invalidate();
+            this.monitor.end();
             this.#onGrantEnded('released', wasRenewing);
         }
         // Release even after a loss, which may have affected only some of the keys.
-        const results = await this.#grant.release();
+        const results = await this.grant.release();
         for (const result of results) {
             if (result.status === 'fulfilled' || isTransientError(result.reason)) continue;
             throw await toCallerError(result.reason, traceIdOf(lease.context), { key: lease.key });
         }
         if (!wasHeld) return false;
         if (!results.some(isKeyLost)) {
-            this.session.telemetry.lockReleased(lease.context, this.#grant);
+            this.session.telemetry.lockReleased(lease.context, this.grant);
             return true;
         }
         this.#loss = { cause: CAUSE_KEY_GONE, hasMissedRenewal: false, isReported: false };
@@ -236,14 +202,14 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
             if (lease.autoRenew) longestTtl = Math.max(longestTtl, lease.ttl);
             // The current renewal TTL was the longest of all leases, so no remaining lease can exceed it. Stop as soon
             // as a lease has that TTL. With many nested calls, a full search at each release would take quadratic time.
-            if (longestTtl === this.#grant.renewalTtl) break;
+            if (longestTtl === this.monitor.renewalTtl) break;
         }
         this.#updateMembershipAndRenewal(longestTtl);
     }
 
     /** Aborts the signal of every current and future lease, without releasing the lock. */
     interrupt(reason: Error): void {
-        if (this.#grant.hasEnded) return;
+        if (this.monitor.hasEnded) return;
         this.#interruption ??= reason;
         for (const lease of this.#leases) lease.abortWith(reason);
     }
@@ -255,11 +221,11 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
      * @param renewalTtl the longest TTL among the leases that ask for automatic renewal, or 0 if none does
      */
     #updateMembershipAndRenewal(renewalTtl: number): void {
-        if (this.#grant.hasEnded) return;
+        if (this.monitor.hasEnded) return;
         if (this.#isAffectedByClose()) this.#membership ??= this.session.members.add(this);
         else this.#removeFromSessionMembers();
         const wasRenewing = this.#isRenewing;
-        this.#grant.setRenewalTtl(renewalTtl);
+        this.monitor.setRenewalTtl(renewalTtl);
         if (this.#isRenewing !== wasRenewing) this.#reportRenewalChange();
     }
 
@@ -276,7 +242,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
      * `options.max_hold_time` does not apply, because only the outer call can limit the hold time.
      */
     reentrySettings(): Settings {
-        return { ...this.session.settings, ttl: this.#grant.ttl, max_hold_time: 0 };
+        return { ...this.session.settings, ttl: this.grant.ttl, max_hold_time: 0 };
     }
 
     /**
@@ -287,8 +253,8 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
      * @throws BadRequestException `BAD_ARGUMENT` if the lock cannot satisfy the request
      */
     async reenter(request: AcquireRequest): Promise<Handle> {
-        const grant = this.#grant;
-        if (!grant.isHeld()) throw this.notHeldError();
+        const { grant, monitor } = this;
+        if (!monitor.isHeld()) throw this.notHeldError();
         validateReentry(request, grant, this);
         const ttl = request.hasExplicitTtl ? request.ttl : grant.ttl;
         // The caller of `acquireLock` or `tryAcquireLock` (kind `toolkit`) may forget to release its nested lease. If
@@ -300,7 +266,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         grant.holdForAtLeast(request.minHoldTime);
         const acceptedTtl = grant.isMultiKey ? ttl * MULTI_KEY_TTL_FRACTION : ttl;
         const requiredValidity = Math.max(isTtlMaintained ? 0 : acceptedTtl, request.minHoldTime);
-        if (grant.untilExpiry() >= requiredValidity) return lease;
+        if (monitor.untilExpiry() >= requiredValidity) return lease;
         try {
             // A call with `minHoldTime` needs its own renewal. A renewal that is already in flight was sent before this
             // call, so its TTL may not cover this call's `minHoldTime`.
@@ -319,7 +285,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
      */
     #joinOrStartRenewal(ttl: number): Promise<boolean> {
         if (this.#sharedRenewal !== undefined && this.#sharedRenewal.ttl >= ttl) return this.#sharedRenewal.done;
-        const done = this.#grant.renew(ttl).finally(() => {
+        const done = this.grant.renew(ttl).finally(() => {
             if (this.#sharedRenewal?.done === done) this.#sharedRenewal = undefined;
         });
         this.#sharedRenewal = { ttl, done };
@@ -338,7 +304,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         const message =
             'Closing while a callback is still running under lock %s. The lock is no longer renewed, so another ' +
             'caller can get it once it expires. Await your work before you close the lock.';
-        const { keys } = this.#grant;
+        const { keys } = this.grant;
         const names = keys.map((key) => formatKeys([key])).join(', ');
         this.session.telemetry.log('warn', { context: lease.context, keys }, message, names);
     }
@@ -349,7 +315,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
      * makes the renewal report the lock as lost.
      */
     onConnectionChange(): void {
-        this.#grant.checkExpiryAndRenew();
+        void this.monitor.checkExpiryAndRenew();
     }
 
     #isAffectedByClose(): boolean {
@@ -364,7 +330,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
 
     // Ending
 
-    /** Called by the grant when its deadline has passed, or when it has learned that the store no longer has a key. */
+    /** Called by the monitor when the deadline has passed, or when the store no longer has a key. */
     onLoss(loss: Loss, wasRenewing: boolean): void {
         this.#loss = { ...loss, isReported: false };
         this.#onGrantEnded('lost', wasRenewing);
@@ -385,7 +351,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         // The caller of `acquireLock` or `tryAcquireLock` (kind `toolkit`) gets no signal and no error when its lock
         // expires. The log is its only hint, so the message also explains how to avoid the expiry.
         const hasOutlastedTtl = cause === CAUSE_EXPIRED && lease.kind === 'toolkit' && !settings.auto_renew;
-        telemetry.lockLost(lease.context, this.#grant.keys, hasOutlastedTtl ? describeLateRelease(lease.ttl) : cause);
+        telemetry.lockLost(lease.context, this.grant.keys, hasOutlastedTtl ? describeLateRelease(lease.ttl) : cause);
     }
 
     /**

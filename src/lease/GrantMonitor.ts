@@ -14,6 +14,32 @@ const MAX_RETRY_DELAY_MS = 1000;
 /** The cause of an expiry that neither a failed renewal nor `maxHoldTime` explains. */
 export const CAUSE_EXPIRED = 'expired';
 
+export const CAUSE_KEY_GONE = 'was lost: Redis no longer has it under this holder';
+
+/** Why a grant has ended although it was not released. */
+export interface Loss {
+    /** Completes the sentence `Lock "key" …`. */
+    readonly cause: string;
+    /** Whether the cause is that the automatic renewals failed, got no reply, or missed `renewDeadline`. */
+    readonly hasMissedRenewal: boolean;
+}
+
+export interface LossListener {
+    /**
+     * Called at most once, when the grant has already ended.
+     *
+     * @param wasRenewing whether automatic renewal was on until the loss
+     */
+    onLoss(loss: Loss, wasRenewing: boolean): void;
+}
+
+/** What a monitor needs of its `Grant`. */
+interface Renewable {
+    readonly ttl: number;
+    /** Resolves to whether the grant is still held. */
+    renew(ttl: number): Promise<boolean>;
+}
+
 /** The state of `maxHoldTime`. */
 interface HoldLimit {
     readonly maxHoldTime: number;
@@ -25,15 +51,15 @@ interface HoldLimit {
 
 /** The state of the option `renewDeadline` (see {@link GrantMonitor}). */
 interface RenewLimit {
-    /** The TTL of the grant. */
-    readonly ttl: number;
     /** The TTL minus `renewDeadline`. The lease ends this many milliseconds before its keys expire. */
     readonly margin: number;
     readonly deadline: Deadline;
 }
 
 /**
- * Tracks when one grant ends, and schedules the automatic renewals. Durations are in milliseconds.
+ * Decides whether one grant is held, and runs its automatic renewals. Durations are in milliseconds.
+ *
+ * A grant is held from its first key until it ends. It ends for good when it is released, rolled back or lost.
  *
  * There are two deadlines, and the grant ends at the earlier one:
  *
@@ -49,9 +75,10 @@ interface RenewLimit {
  */
 export class GrantMonitor {
     readonly #expiry = new Deadline();
-    readonly #onWatchdog: () => void;
+    readonly #grant: Renewable;
     readonly #renewLimit: RenewLimit | undefined;
-    #isStopped = false;
+    #hasEnded = false;
+    #lossListener: LossListener | undefined;
     #holdLimit: HoldLimit | undefined;
     #renewalTtl = 0;
     /** True from the start of an automatic renewal until that renewal or a later one succeeds. */
@@ -64,14 +91,11 @@ export class GrantMonitor {
      */
     #watchdog: NodeJS.Timeout | undefined;
 
-    /**
-     * @param renewDeadline has no effect unless it is less than `ttl`
-     * @param onWatchdog called when the watchdog fires. It must end the grant if {@link GrantMonitor.causeOfExpiry}
-     * returns a cause, and then call {@link GrantMonitor.runAutomaticRenewal}.
-     */
-    constructor(ttl: number, renewDeadline: number, onWatchdog: () => void) {
-        this.#onWatchdog = onWatchdog;
-        if (renewDeadline < ttl) this.#renewLimit = { ttl, margin: ttl - renewDeadline, deadline: new Deadline() };
+    /** @param renewDeadline has no effect unless it is less than the TTL of the grant */
+    constructor(grant: Renewable, renewDeadline: number) {
+        this.#grant = grant;
+        const margin = grant.ttl - renewDeadline;
+        if (margin > 0) this.#renewLimit = { margin, deadline: new Deadline() };
     }
 
     /** How many milliseconds before the expiry of its keys the grant ends because of `renewDeadline`, or 0. */
@@ -84,16 +108,21 @@ export class GrantMonitor {
         return this.#renewalTtl;
     }
 
-    get isStopped(): boolean {
-        return this.#isStopped;
+    /** A grant whose deadline has passed ends only at the next {@link GrantMonitor.checkExpiry}. */
+    get hasEnded(): boolean {
+        return this.#hasEnded;
     }
 
-    /** The time until the deadline, or 0 if it has passed or the monitor has been stopped. */
+    isHeld(): boolean {
+        return this.remaining() > 0;
+    }
+
+    /** The time until the deadline, or 0 if it has passed or the grant has ended. */
     remaining(): number {
-        return this.#isStopped ? 0 : Math.min(this.untilExpiry(), this.#untilRenewDeadline());
+        return this.#hasEnded ? 0 : Math.min(this.untilExpiry(), this.#untilRenewDeadline());
     }
 
-    /** The time until just before the keys can expire in the store, even if the monitor has been stopped. */
+    /** The time until just before the keys can expire in the store, even if the grant has ended. */
     untilExpiry(): number {
         return this.#expiry.remaining();
     }
@@ -103,45 +132,25 @@ export class GrantMonitor {
         return this.#holdLimit === undefined ? Infinity : timeUntil(this.#holdLimit.endsAt);
     }
 
-    /**
-     * Returns why the grant has expired, or undefined if its deadline has not passed. The text is for messages, where
-     * it follows the words `Lock "key"`.
-     */
-    causeOfExpiry(): string | undefined {
-        if (this.remaining() > 0) return undefined;
-        if (this.#hasExceededHoldLimit()) return `exceeded its maxHoldTime of ${this.#holdLimit?.maxHoldTime} ms`;
-        const renewalError = this.#renewalError?.message.replace(/\.$/, '');
-        return renewalError === undefined ? CAUSE_EXPIRED : `expired because it could not be renewed: ${renewalError}`;
-    }
-
-    /**
-     * Whether the grant has ended because it was not renewed in time. Reaching `maxHoldTime` does not count. There are
-     * two cases:
-     *
-     * - The last automatic renewal has failed, or has had no reply.
-     * - The grant has ended although its keys have not expired yet, which means that it has missed `renewDeadline`.
-     */
-    hasMissedRenewal(): boolean {
-        if (this.remaining() > 0 || this.#hasExceededHoldLimit()) return false;
-        return this.#isRenewalUnconfirmed || this.untilExpiry() > 0;
-    }
-
-    /**
-     * Sets the moment at which `maxHoldTime` ends. The hold began when the current TTL did, so its start is computed as
-     * the expiry minus that TTL.
-     *
-     * @param ttl the TTL with which the lock was acquired or last renewed
-     */
-    limitHoldTime(maxHoldTime: number, ttl: number): void {
-        if (maxHoldTime === Infinity) return;
-        const endsAt = monotonicNow() + this.untilExpiry() - ttl + maxHoldTime;
-        this.#holdLimit = { maxHoldTime, endsAt, isReached: ttl === maxHoldTime };
-    }
-
     /** Sets the deadline after the store has granted the first key. */
-    confirmGrant(sentAt: Instant, ttl: number): void {
-        this.#expiry.extend(sentAt, ttl);
-        this.#renewLimit?.deadline.extend(sentAt, ttl, this.margin);
+    confirmGrant(sentAt: Instant): void {
+        this.#expiry.extend(sentAt, this.#grant.ttl);
+        this.#renewLimit?.deadline.extend(sentAt, this.#grant.ttl, this.margin);
+    }
+
+    /**
+     * Called when the caller receives the lock. `maxHoldTime` counts from slightly earlier: from the start of the
+     * current TTL, when the client sent the request that acquired or last renewed the lock.
+     */
+    beginHold(maxHoldTime: number, lossListener: LossListener): void {
+        const { ttl } = this.#grant;
+        if (maxHoldTime !== Infinity) {
+            const endsAt = monotonicNow() + this.untilExpiry() - ttl + maxHoldTime;
+            this.#holdLimit = { maxHoldTime, endsAt, isReached: ttl === maxHoldTime };
+        }
+        // A multi-key call has renewed its first keys while it waited. From now on, the leases decide about renewals.
+        this.setRenewalTtl(0);
+        this.#lossListener = lossListener;
     }
 
     /** The TTL with which a renewal that begins now stays within `maxHoldTime`. */
@@ -188,20 +197,20 @@ export class GrantMonitor {
     }
 
     /**
-     * Makes an automatic renewal, if any is wanted, and sets the watchdog for the next one or a retry. Never rejects.
-     *
-     * @param renew resolves to whether the lock is still held
+     * Ends the grant as lost if its deadline has passed. Otherwise makes an automatic renewal, if any is wanted, and
+     * sets the watchdog for the next one or a retry. Never rejects.
      */
-    async runAutomaticRenewal(renew: (ttl: number) => Promise<boolean>): Promise<void> {
+    async checkExpiryAndRenew(): Promise<void> {
+        this.checkExpiry();
         // Set the watchdog to the deadline first, so that the expiry is reported on time even if the renewal hangs.
         this.#runWatchdogIn(this.remaining());
         if (this.#renewalTtl === 0) return;
         // With `renewDeadline`, the lease ends a fixed time before its keys expire, for example 10 s. Renewing for a
         // nested call's TTL of 5 s would then not extend the lease at all. So renew for at least the original TTL.
-        const ttl = Math.max(this.#renewalTtl, this.#renewLimit?.ttl ?? 0);
+        const ttl = Math.max(this.#renewalTtl, this.margin > 0 ? this.#grant.ttl : 0);
         this.#isRenewalUnconfirmed = true;
         try {
-            if (await renew(ttl)) {
+            if (await this.#grant.renew(ttl)) {
                 this.#isRenewalUnconfirmed = false;
                 this.#renewalError = undefined;
             }
@@ -212,19 +221,36 @@ export class GrantMonitor {
         }
     }
 
-    /** Ends the deadline and the watchdog for good. */
-    stop(): void {
-        this.#isStopped = true;
+    /** Ends the grant as lost if its deadline has passed. */
+    checkExpiry(): void {
+        if (this.#hasEnded || this.isHeld()) return;
+        const haveKeysExpired = this.untilExpiry() === 0;
+        if (this.#holdLimit?.isReached && haveKeysExpired) {
+            return this.endAsLost(`exceeded its maxHoldTime of ${this.#holdLimit.maxHoldTime} ms`);
+        }
+        const reason = this.#renewalError?.message.replace(/\.$/, '');
+        const cause = reason === undefined ? CAUSE_EXPIRED : `expired because it could not be renewed: ${reason}`;
+        // A grant that ends before its keys expire has missed `renewDeadline`.
+        this.endAsLost(cause, this.#isRenewalUnconfirmed || !haveKeysExpired);
+    }
+
+    /** Does nothing if the grant has already ended. {@link Loss} describes the arguments. */
+    endAsLost(cause: string, hasMissedRenewal = false): void {
+        if (this.#hasEnded) return;
+        const wasRenewing = this.#renewalTtl > 0;
+        this.end();
+        this.#lossListener?.onLoss({ cause, hasMissedRenewal }, wasRenewing);
+    }
+
+    /** Ends the grant on the client only. Its keys stay in the store until they are released or expire. */
+    end(): void {
+        this.#hasEnded = true;
         this.#renewalTtl = 0;
         stopTimer(this.#watchdog);
     }
 
     #untilRenewDeadline(): number {
         return this.#renewLimit?.deadline.remaining() ?? Infinity;
-    }
-
-    #hasExceededHoldLimit(): boolean {
-        return this.#holdLimit?.isReached === true && this.untilExpiry() === 0;
     }
 
     #scheduleWatchdog(): void {
@@ -239,6 +265,6 @@ export class GrantMonitor {
 
     #runWatchdogIn(delay: number): void {
         stopTimer(this.#watchdog);
-        if (!this.#isStopped) this.#watchdog = startTimer(delay, this.#onWatchdog);
+        if (!this.#hasEnded) this.#watchdog = startTimer(delay, () => void this.checkExpiryAndRenew());
     }
 }

@@ -32,14 +32,14 @@ export function validateReentry(request: AcquireRequest, grant: Grant, { owner, 
         const text = `exceeds the weight (${weight}) of the enclosing lock ${formatKeys(grant.keys)}. Set it in the outer call.`;
         throw badArgument('weight', text);
     }
-    if (request.minHoldTime > grant.maxRemaining()) {
+    if (request.minHoldTime > grant.monitor.maxRemaining()) {
         throw badArgument('minHoldTime', `outlasts the maxHoldTime of the enclosing lock ${formatKeys(grant.keys)}.`);
     }
-    if (request.hasExplicitMaxHoldTime && request.maxHoldTime < grant.maxRemaining()) {
+    if (request.hasExplicitMaxHoldTime && request.maxHoldTime < grant.monitor.maxRemaining()) {
         const text = `cannot shorten the enclosing lock ${formatKeys(grant.keys)}. Set it in the outer call.`;
         throw badArgument('maxHoldTime', text);
     }
-    if (Math.min(request.ttl, grant.maxRemaining()) - request.renewDeadline > grant.margin) {
+    if (Math.min(request.ttl, grant.monitor.maxRemaining()) - request.renewDeadline > grant.monitor.margin) {
         const text = `cannot bring the deadline of the enclosing lock ${formatKeys(grant.keys)} forward. Set it in the outer call.`;
         throw badArgument('renewDeadline', text);
     }
