@@ -1,4 +1,3 @@
-import type { Settings } from '../config/settings';
 import { traceIdOf } from '../context';
 import type { LockContext } from '../context';
 import { formatKeys, isTransientError, leaseEndedError, toCallerError } from '../errors';
@@ -10,18 +9,6 @@ import { isKeyLost } from './Grant';
 import type { Grant } from './Grant';
 import { CAUSE_EXPIRED, CAUSE_KEY_GONE } from './GrantMonitor';
 import type { GrantMonitor, Loss, LossListener } from './GrantMonitor';
-import { validateReentry } from './validateReentry';
-import type { LockTerms } from './validateReentry';
-
-/**
- * A nested call normally renews the lock, so that the lock lasts for the call's whole TTL. If the lock has several
- * keys, this fraction of the TTL is enough. For example, a call with a TTL of 30 s sends no renewal if the lock still
- * lasts for 27 s.
- *
- * A renewal sends one request for each key of the lock. If every nested call renewed, a loop that makes one nested call
- * for each of 1,000 keys would send a million requests.
- */
-const MULTI_KEY_TTL_FRACTION = 0.9;
 
 /** What a lock needs to know about each of its leases, and what it tells them. `LeaseHandle` documents the members. */
 export interface AttachedLease {
@@ -31,18 +18,10 @@ export interface AttachedLease {
     readonly ttl: number;
     readonly autoRenew: boolean;
     readonly isAffectedByClose: boolean;
-    readonly releaseResult: Promise<boolean> | undefined;
-    releaseDirectly(): Promise<boolean>;
     abortWith(reason: Error): void;
     onClosing(): void;
     onReleaseFoundLoss(): void;
 }
-
-/** Constructs the object that a call receives as its lease on a lock. */
-export type LeaseFactory<Handle extends AttachedLease> = (
-    lock: AcquiredLock<Handle>,
-    request: AcquireRequest,
-) => Handle;
 
 /**
  * A lock that a caller has received. It shares one {@link Grant} among the lease of that caller and the leases of
@@ -56,14 +35,13 @@ export type LeaseFactory<Handle extends AttachedLease> = (
  * The monitor knows whether the grant has ended. This class records only why: the lock is lost if it has a
  * {@link Loss}, and was released if the grant has ended without one.
  */
-export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, SessionMember, LossListener {
+export class AcquiredLock implements SessionMember, LossListener {
     readonly owner: string | undefined;
     readonly permits: number;
     readonly weight: number;
     readonly grant: Grant;
-    readonly #createLease: LeaseFactory<Handle>;
     readonly #isElection: boolean;
-    readonly #leases = new Set<Handle>();
+    readonly #leases = new Set<AttachedLease>();
     readonly #holdMeasurement: Measurement | undefined;
     #interruption: Error | undefined;
     #loss: (Loss & { isReported: boolean }) | undefined;
@@ -73,13 +51,12 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
     #sharedRenewal: { readonly ttl: number; readonly done: Promise<boolean> } | undefined;
 
     /** @param grant must have all keys of the request */
-    constructor(grant: Grant, request: AcquireRequest, createLease: LeaseFactory<Handle>) {
+    constructor(grant: Grant, request: AcquireRequest) {
         const { telemetry } = grant.session;
         this.owner = request.owner;
         this.permits = request.permits;
         this.weight = request.weight;
         this.grant = grant;
-        this.#createLease = createLease;
         this.#isElection = request.isElection;
         grant.monitor.beginHold(request.maxHoldTime, this);
         grant.holdForAtLeast(request.minHoldTime);
@@ -138,31 +115,20 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
 
     // Leases
 
-    /** Gives a call its own lease on this lock, and starts automatic renewal if the call asks for it. */
-    addLease(request: AcquireRequest): Handle {
-        const lease = this.#createLease(this, request);
+    /** Adds the lease of a call, and starts automatic renewal if the lease asks for it. */
+    addLease(lease: AttachedLease): void {
         this.#leases.add(lease);
         if (lease.isAffectedByClose) {
             this.#updateMembershipAndRenewal(Math.max(this.monitor.renewalTtl, lease.autoRenew ? lease.ttl : 0));
         }
-        return lease;
     }
 
     /**
-     * Removes a lease, and releases the lock if it was the last one.
+     * Removes a lease, and releases the lock if it was the last one. Call `checkExpiry` just before.
      *
-     * @param onRemoval called just before the lease is removed, but after an expiry has aborted its signal
      * @returns whether the lock was held until now
      */
-    removeLease(lease: Handle, onRemoval: () => void): Promise<boolean> {
-        this.monitor.checkExpiry();
-        // `checkExpiry` may have aborted the lease's signal, and an abort listener may have released the lease.
-        if (lease.releaseResult !== undefined) return lease.releaseResult;
-        onRemoval();
-        return this.#removeAndRelease(lease);
-    }
-
-    async #removeAndRelease(lease: Handle): Promise<boolean> {
+    async removeLease(lease: AttachedLease): Promise<boolean> {
         if (this.#loss !== undefined) {
             lease.onReleaseFoundLoss();
             this.#reportLossOnce(lease);
@@ -235,55 +201,11 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         this.session.telemetry.renewalChanged(this.#isRenewing, this.#isElection ? undefined : this.#holdMeasurement);
     }
 
-    // Nested calls
-
-    /**
-     * The defaults for a nested call: the settings of the session that acquired the lock, and the TTL of the lock.
-     * `options.max_hold_time` does not apply, because only the outer call can limit the hold time.
-     */
-    reentrySettings(): Settings {
-        return { ...this.session.settings, ttl: this.grant.ttl, max_hold_time: 0 };
-    }
-
-    /**
-     * Gives a nested call its own lease, and renews the lock if less time is left than the call asks for. The lease is
-     * added synchronously, so the lock stays held even if the enclosing call returns without awaiting the nested call.
-     *
-     * @throws ConflictException `LOCK_LOST` if the lock is no longer held
-     * @throws BadRequestException `BAD_ARGUMENT` if the lock cannot satisfy the request
-     */
-    async reenter(request: AcquireRequest): Promise<Handle> {
-        const { grant, monitor } = this;
-        if (!monitor.isHeld()) throw this.notHeldError();
-        validateReentry(request, grant, this);
-        const ttl = request.hasExplicitTtl ? request.ttl : grant.ttl;
-        // The caller of `acquireLock` or `tryAcquireLock` (kind `toolkit`) may forget to release its nested lease. If
-        // that lease were renewed automatically, the lock would never expire after the outer call has ended.
-        const autoRenew = request.autoRenew && request.kind !== 'toolkit';
-        // If the automatic renewals already maintain this TTL, the call needs no request, so it also works in an outage.
-        const isTtlMaintained = autoRenew && this.#isRenewing && ttl <= grant.ttl;
-        const lease = this.addLease({ ...request, ttl, autoRenew });
-        grant.holdForAtLeast(request.minHoldTime);
-        const acceptedTtl = grant.isMultiKey ? ttl * MULTI_KEY_TTL_FRACTION : ttl;
-        const requiredValidity = Math.max(isTtlMaintained ? 0 : acceptedTtl, request.minHoldTime);
-        if (monitor.untilExpiry() >= requiredValidity) return lease;
-        try {
-            // A call with `minHoldTime` needs its own renewal. A renewal that is already in flight was sent before this
-            // call, so its TTL may not cover this call's `minHoldTime`.
-            const canShare = grant.isMultiKey && request.minHoldTime === 0;
-            if (await (canShare ? this.#joinOrStartRenewal(ttl) : grant.renew(ttl))) return lease;
-            throw this.notHeldError();
-        } catch (error) {
-            lease.releaseDirectly().catch(() => false);
-            throw error;
-        }
-    }
-
     /**
      * Renews the lock, or joins a renewal in flight that has at least this TTL. A renewal sends one request for each
      * key, so concurrent nested calls in a multi-key lock should not each start their own.
      */
-    #joinOrStartRenewal(ttl: number): Promise<boolean> {
+    joinOrStartRenewal(ttl: number): Promise<boolean> {
         if (this.#sharedRenewal !== undefined && this.#sharedRenewal.ttl >= ttl) return this.#sharedRenewal.done;
         const done = this.grant.renew(ttl).finally(() => {
             if (this.#sharedRenewal?.done === done) this.#sharedRenewal = undefined;
@@ -343,7 +265,7 @@ export class AcquiredLock<Handle extends AttachedLease> implements LockTerms, Se
         for (const lease of this.#leases) lease.abortWith(this.notHeldError());
     }
 
-    #reportLossOnce(lease: Handle): void {
+    #reportLossOnce(lease: AttachedLease): void {
         if (this.#loss === undefined || this.#loss.isReported) return;
         this.#loss.isReported = true;
         const { settings, telemetry } = this.session;

@@ -5,7 +5,7 @@
 import { acquireWhileOpening } from '../acquire/acquireWhileOpening';
 import { Acquisition } from '../acquire/Acquisition';
 import type { AcquireResult, Contention } from '../acquire/Acquisition';
-import { findEnclosingLock } from '../acquire/reentrancy';
+import { findEnclosingLock, reenter, reentrySettings } from '../acquire/reentrancy';
 import { resume } from '../acquire/resume';
 import { traceIdOf } from '../context';
 import { abortedError, formatKeys, queueFullError, timeoutError, toCallerError } from '../errors';
@@ -46,7 +46,7 @@ async function dispatch<Result>(
     try {
         const keys = validatedKeys(call);
         const enclosingLock = findEnclosingLock(call.context, keys, sessions.contextKey);
-        const settings = enclosingLock?.reentrySettings() ?? sessions.settings;
+        const settings = enclosingLock === undefined ? sessions.settings : reentrySettings(enclosingLock);
         const request = validatedRequest(call, keys, settings);
         if (request.ttl < (call.options.ttl ?? 0)) warnOfCappedTtl(telemetry, request);
         if (request.signal?.aborted) throw abortedError(request.keys);
@@ -71,9 +71,9 @@ async function dispatch<Result>(
 function obtainLease(
     sessions: SessionManager,
     request: AcquireRequest,
-    enclosingLock?: AcquiredLock<LeaseHandle>,
+    enclosingLock?: AcquiredLock,
 ): Promise<AcquireResult> {
-    if (enclosingLock !== undefined) return enclosingLock.reenter(request);
+    if (enclosingLock !== undefined) return reenter(enclosingLock, request);
     const session = sessions.sessionFor(request.context);
     if (request.isResumption) return session.withStore((store) => resume(session, store, request));
     // The client is still connecting, and may fail to. A call with an explicit timeout then keeps trying to connect
