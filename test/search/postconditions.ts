@@ -32,7 +32,7 @@ export interface Run<Kind extends Request = Request> {
 
 type Postcondition = (run: Run) => boolean;
 
-/** What the doc comments in scripts.ts promise, by statement. */
+/** What the doc comments of the scripts promise, by statement. */
 export const POSTCONDITIONS = {
     // Every script
 

@@ -19,7 +19,7 @@ interface Connection {
 export interface ScriptCall {
     readonly server: FakeServer;
     readonly socket: Connection;
-    /** The name under which `scripts.ts` exports the script. */
+    /** The name under which `scripts/index.ts` exports the script. */
     readonly script: string;
     readonly key: string;
     readonly args: readonly string[];
