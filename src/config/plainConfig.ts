@@ -5,6 +5,7 @@ import { badArgument, badOption } from '../errors';
 import { hasMethod } from '../util/hasMethod';
 import type { LockConfig } from './LockConfig';
 import { ineffectiveTlsError, isSectionName, isValidName, rejectIgnoredNames } from './parameterNames';
+import { hasTlsScheme } from './tls';
 
 /** A full parameter name, such as `connection.host`, and the value that the caller gave it. */
 type Entry = readonly [name: string, value: unknown];
@@ -154,8 +155,8 @@ function rejectBlankTlsSection(entries: readonly Entry[], setEntries: readonly E
     const decidesOnTls = ([name, value]: Entry): boolean =>
         isTlsOption(name) ||
         TLS_SWITCH_PATTERN.test(name) ||
-        (/(^|\.)protocol$/.test(name) && /^\s*(rediss|valkeys)\s*$/.test(String(value))) ||
-        (/(^|\.)uri$/.test(name) && /^\s*(rediss|valkeys):|[?&](tls|ssl)=/i.test(String(value)));
+        (/(^|\.)(protocol|uri)$/.test(name) && hasTlsScheme(String(value))) ||
+        (/(^|\.)uri$/.test(name) && /[?&](tls|ssl)=/i.test(String(value)));
     if (namesOf(entries).some(isTlsOption) && !setEntries.some(decidesOnTls)) {
         const text =
             'has no values, so it does not turn TLS on. Set connection.tls: true, or false if you want no TLS.';
