@@ -1,7 +1,9 @@
 import { randomUUID } from 'node:crypto';
+import type { IReferences } from 'pip-services4-components-node';
 import { acceptsCall } from '../acquire/reentrancy';
+import { readConfiguration } from '../config/Configuration';
 import type { Settings } from '../config/settings';
-import type { ConnectionFactory } from '../connect/ConnectionFactory';
+import { ConnectionFactory } from '../connect/ConnectionFactory';
 import type { LockContext } from '../context';
 import { closedError, notOpenedError } from '../errors';
 import type { Telemetry } from '../observability/Telemetry';
@@ -9,7 +11,7 @@ import { Session } from '../session/Session';
 import { createStore } from '../store/createStore';
 import type { LockStore } from '../store/LockStore';
 import { MemoryConnection } from '../store/memory/MemoryConnection';
-import type { MemoryStore } from '../store/memory/MemoryStore';
+import type { Source } from './source';
 
 const MAX_REMEMBERED_CLIENT_IDS = 10;
 
@@ -27,23 +29,33 @@ export class SessionManager {
      */
     readonly contextKey = randomUUID();
     readonly telemetry: Telemetry;
-    readonly #connectionFactory: ConnectionFactory;
-    readonly #memoryStore: MemoryStore | undefined;
+    /** The configuration of the next session. A session that has started keeps its own, and its references too. */
+    configuration = readConfiguration();
+    references: IReferences | undefined;
+    readonly #source: Source;
+    /**
+     * The topology and address of each Redis deployment to which this lock component has connected successfully.
+     *
+     * The set helps to interpret a MOVED reply while connecting. On the first connection, MOVED is reported as a wrong
+     * `options.topology`. If the same configuration has worked before, we assume that a failover is in progress, and
+     * keep trying to connect.
+     *
+     * `close` does not clear the set, because releasing a lock after `close` opens a new connection.
+     */
+    readonly #openedDeployments = new Set<string>();
     #status: 'new' | 'enabled' | 'closed' = 'new';
     /** The most recent session. An earlier session may still be waiting for its work to finish after `close`. */
     #session: Session | undefined;
     #clientIds: readonly string[] = [];
     #closeCount = 0;
 
-    /** @param memoryStore if present, the locks are kept there instead of in Redis */
-    constructor(connectionFactory: ConnectionFactory, memoryStore: MemoryStore | undefined, telemetry: Telemetry) {
-        this.#connectionFactory = connectionFactory;
-        this.#memoryStore = memoryStore;
+    constructor(source: Source, telemetry: Telemetry) {
+        this.#source = source;
         this.telemetry = telemetry;
     }
 
     get settings(): Settings {
-        return this.#connectionFactory.settings;
+        return this.configuration.settings;
     }
 
     get isEnabled(): boolean {
@@ -80,6 +92,7 @@ export class SessionManager {
      * call from inside a held lock still gets the session.
      *
      * @throws InvalidStateException `NOT_OPENED` or `CLOSED`
+     * @throws ConfigException `BAD_OPTION` if the configuration contradicts the application's ioredis client
      */
     sessionFor(context: LockContext): Session {
         if (this.#status === 'new') throw notOpenedError();
@@ -107,22 +120,34 @@ export class SessionManager {
 
     #startSession(context: LockContext): void {
         const { telemetry } = this;
-        // A release after `close` connects again. It must reach the same server and keys even if the component has been
-        // reconfigured, so the session gets its own copy of the configuration.
-        const factory = this.#connectionFactory.snapshot();
-        const newStore = async (): Promise<LockStore> =>
-            this.#memoryStore
-                ? new MemoryConnection(this.#memoryStore, factory.settings.key_prefix)
-                : createStore(factory, context);
-        const session = (this.#session = new Session(this.contextKey, factory.settings, telemetry, newStore));
+        const session = (this.#session = this.#createSession(context));
         const { opened, clientId } = session;
         telemetry.initializeMetrics();
         telemetry.observeConnection(session);
         const onOpened = ({ address }: LockStore): void => {
             this.#clientIds = [...this.#clientIds, clientId].slice(-MAX_REMEMBERED_CLIENT_IDS);
             if (session.status === 'open') telemetry.observeConnection(session);
-            telemetry.log('info', { context }, 'Connected to Redis at %s (%s)', address, factory.settings.topology);
+            telemetry.log('info', { context }, 'Connected to Redis at %s (%s)', address, session.settings.topology);
         };
         opened.then(onOpened, () => undefined);
+    }
+
+    /**
+     * A release after `close` connects again. It must reach the same server and keys even if the component has been
+     * reconfigured, so the session creates all its stores from the configuration of this moment.
+     */
+    #createSession(context: LockContext): Session {
+        const { contextKey, settings, telemetry } = this;
+        const source = this.#source;
+        if (source.kind === 'store') {
+            const connect = async (): Promise<LockStore> => new MemoryConnection(source.store, settings.key_prefix);
+            return new Session(contextKey, settings, telemetry, connect);
+        }
+        const factory = new ConnectionFactory(this.configuration, {
+            references: this.references,
+            client: source.kind === 'client' ? source.client : undefined,
+            openedDeployments: this.#openedDeployments,
+        });
+        return new Session(contextKey, factory.settings, telemetry, () => createStore(factory, context));
     }
 }

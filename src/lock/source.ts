@@ -1,11 +1,12 @@
 /* Interprets the arguments of the constructor of `RedisLock`. */
 import type { ConfigParams } from 'pip-services4-components-node';
 import { isRedisClient, toConfigParams } from '../config/plainConfig';
+import { validateClient } from '../connect/ConnectionFactory';
 import type { IoredisClient } from '../connect/ConnectionFactory';
 import { badArgument } from '../errors';
 import { MemoryStore } from '../store/memory/MemoryStore';
 
-type Source =
+export type Source =
     | { readonly kind: 'none' }
     | { readonly kind: 'config'; readonly config: ConfigParams }
     | { readonly kind: 'client'; readonly client: IoredisClient }
@@ -41,8 +42,9 @@ export function readSource(source: unknown, extraArguments: readonly unknown[]):
         throw badArgument('source', 'must be a URI such as redis://host:6379, a configuration, or an ioredis client.');
     }
     if (source instanceof MemoryStore) return { kind: 'store', store: source };
-    // `isRedisClient` also accepts a client of another library, such as node-redis. `ConnectionFactory` then rejects
+    if (!isRedisClient(source)) return { kind: 'config', config: toConfigParams(source) };
+    // `isRedisClient` also accepts a client of another library, such as node-redis. `validateClient` then rejects
     // that client with an error that asks for ioredis, which helps more than an error about an invalid configuration.
-    if (isRedisClient(source)) return { kind: 'client', client: source as IoredisClient };
-    return { kind: 'config', config: toConfigParams(source) };
+    validateClient(source);
+    return { kind: 'client', client: source as IoredisClient };
 }

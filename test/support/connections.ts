@@ -1,4 +1,5 @@
 import { assert } from 'chai';
+import { readConfiguration } from '../../src/config/Configuration';
 import { ConnectionFactory } from '../../src/connect/ConnectionFactory';
 import type { IoredisClient } from '../../src/connect/ConnectionFactory';
 import type { RedisConnection } from '../../src/connect/RedisConnection';
@@ -23,8 +24,7 @@ export interface ObservedConnection {
 
 /** Opens a connection without a lock on top of it. It is closed after the test. */
 export async function openConnection(settings: Settings, client?: IoredisClient): Promise<ObservedConnection> {
-    const connectionFactory = new ConnectionFactory(client);
-    connectionFactory.configure(toConfig(settings));
+    const connectionFactory = new ConnectionFactory(readConfiguration(toConfig(settings)), { client });
     const [connection] = (await connectionFactory.resolve(null)) as [RedisConnection];
     afterTest(() => connection.close());
     const events: string[] = [];
