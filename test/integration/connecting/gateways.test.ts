@@ -109,6 +109,24 @@ suite('Behind a gateway or load balancer', () => {
             });
         }
 
+        test('a subscriber leaves a demoted primary that replicates nothing', async () => {
+            const { connection } = await openConnection({ ...gateway.settings, ...LONG_COMMAND_TIMEOUT });
+            await connection.subscribe('channel', () => undefined);
+            await primary.client.replicaof('127.0.0.1', 1);
+            gateway.redirect((await RedisServer.start()).port);
+            await connection.run(APPEND, ['list'], ['a']);
+            await waitFor(() => connection.isLivenessDetectable);
+        });
+
+        test('a subscriber leaves an unrelated server although the command connection has not moved', async () => {
+            const { connection } = await openConnection(gateway.settings);
+            gateway.redirect((await RedisServer.start()).port);
+            await connection.subscribe('channel', () => undefined);
+            await waitFor(() => connection.hasSubscriptionFailed);
+            gateway.redirect(primary.port);
+            await waitFor(() => connection.isLivenessDetectable);
+        });
+
         test('a subscriber that stays on a demoted primary is no longer considered counted', async () => {
             const { connection } = await openConnection({ ...gateway.settings, ...LONG_COMMAND_TIMEOUT });
             await connection.subscribe('channel', () => undefined);
