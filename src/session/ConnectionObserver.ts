@@ -109,6 +109,13 @@ export class ConnectionObserver implements StoreListener {
         this.#reportIfOpened(() => this.#session.telemetry.log('warn', null, message, address));
     }
 
+    onSentinelSubscribeDenied(address: string): void {
+        const message =
+            'The Sentinel at %s denies SUBSCRIBE, so this client polls it for failovers. A planned failover can then ' +
+            'give a key two holders for about a second. Add +subscribe and &+switch-master to the ACL of the Sentinels.';
+        this.#reportIfOpened(() => this.#session.telemetry.warnOnce(null, message, address));
+    }
+
     onResetUnavailable(): void {
         const message =
             'This runtime cannot reset a TLS connection. After a network fault, a request can therefore reach Redis ' +

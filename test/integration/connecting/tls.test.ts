@@ -236,6 +236,23 @@ suite('TLS', () => {
         assert.lengthOf(recorder.linesMatching(/^warn .*cannot reset a TLS connection/), 1);
     });
 
+    for (const usesSentinelTls of [true, false]) {
+        test(`an application's client reaches a TLS primary ${usesSentinelTls ? 'with' : 'without'} sentinelTLS`, async () => {
+            const [cert, key] = ['cert', 'key'].map((name) => readFileSync(String(settings[`options.tls.${name}`])));
+            const tls = { ca: cert, cert, key, servername: 'redis.example' };
+            const { host, port } = servers[1] as RedisServer;
+            const client = new Redis({
+                sentinels: [{ host, port: usesSentinelTls ? port + TLS_PORT_OFFSET : port }],
+                sentinelTLS: usesSentinelTls ? tls : undefined,
+                name: 'locks',
+                enableTLSForSentinelMode: true,
+                tls,
+                lazyConnect: true,
+            });
+            await (await openLock({}, client)).checkHealth(null);
+        });
+    }
+
     test('open suggests TLS when a plain connection reaches a TLS port', async () => {
         const plain = { 'connection.port': settings['connection.port'] ?? 0, 'options.connect_timeout': 500 };
         assert.match((await assertRejects(openLock(plain), 'CONNECTION_FAILED')).message, /TLS/);

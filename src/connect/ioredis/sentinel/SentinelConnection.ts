@@ -1,0 +1,104 @@
+import { waitAtMost } from '../../../util/time';
+import { isConnectionClosed, isReplyError, unknownPrimaryError } from '../../failures';
+import { ignoreRepeatedSocketErrors } from '../clientEvents';
+import type { NodeClient } from '../RedisClient';
+import type { Location, Report } from './primaryPolicy';
+
+/** The part of a report that comes from the Sentinel. */
+export type Answer = Omit<Report, 'location' | 'isSeed'>;
+
+/** A `+switch-master` message. */
+export interface Failover {
+    readonly from: Location;
+    readonly to: Location;
+}
+
+type Replies = [address: [host: string, port: string] | null, details?: string[], peers?: string[][], id?: string];
+
+/** One connection to a Sentinel. It sends the questions about one primary, and parses the replies and announcements. */
+export class SentinelConnection {
+    /** Resolves to the first failover that the Sentinel announces, or to undefined if the connection ends before that. */
+    readonly nextFailover: Promise<Failover | undefined>;
+    readonly #client: NodeClient;
+    readonly #name: string;
+    readonly #timeoutMs: number;
+    #socketError: Error | undefined;
+    #isSubscribeDenied = false;
+
+    /**
+     * @param client a client that connects with its first request, and never reconnects
+     * @param name the name under which the Sentinel monitors the primary
+     */
+    constructor(client: NodeClient, name: string, timeoutMs: number) {
+        this.#client = client;
+        this.#name = name;
+        this.#timeoutMs = timeoutMs;
+        ignoreRepeatedSocketErrors(client);
+        client.on('error', (error: Error) => (this.#socketError ??= error));
+        this.nextFailover = new Promise((resolve) => {
+            client.on('end', () => resolve(undefined));
+            client.on('message', (_channel: string, message: string) => {
+                const [, subject, oldHost, oldPort, newHost, newPort] =
+                    /^(.*) (.*) (.*) (.*) (.*)$/.exec(message) ?? [];
+                if (subject === name) resolve({ from: toLocation(oldHost, oldPort), to: toLocation(newHost, newPort) });
+            });
+        });
+    }
+
+    get isSubscribeDenied(): boolean {
+        return this.#isSubscribeDenied;
+    }
+
+    /**
+     * Sends the questions and SUBSCRIBE in a single write, so that no failover can fall between the answer and the
+     * subscription. A subscribed connection takes no further questions, so call this method again only if
+     * {@link isSubscribeDenied} is true.
+     *
+     * Only the primary's address is required, because an ACL may deny the other commands.
+     */
+    async ask(): Promise<Answer> {
+        const pipeline = this.#client
+            .pipeline()
+            // The reply to MASTER has an address too. But during a failover, the Sentinel that leads it still gives the
+            // old address there, beside the new epoch.
+            .call('sentinel', 'get-master-addr-by-name', this.#name)
+            .call('sentinel', 'master', this.#name)
+            .call('sentinel', 'sentinels', this.#name)
+            .call('sentinel', 'myid');
+        if (!this.#isSubscribeDenied) pipeline.subscribe('+switch-master');
+        const results = await waitAtMost(pipeline.exec(), this.#timeoutMs);
+        if (!results) throw new Error(`no reply within ${this.#timeoutMs} ms`);
+        const errors = results.map(([error]) => error);
+        const error = errors[0] ?? errors.find((other) => other !== null && !isReplyError(other));
+        if (error) throw isConnectionClosed(error) ? (this.#socketError ?? error) : error;
+        this.#isSubscribeDenied ||= errors.at(-1) !== null;
+        return parseAnswer(results.map(([, reply]) => reply) as Replies);
+    }
+
+    close(): void {
+        if (this.#client.status !== 'end') this.#client.disconnect();
+    }
+}
+
+function parseAnswer([address, details, peers = [], id]: Replies): Answer {
+    if (address === null) throw unknownPrimaryError();
+    return {
+        id,
+        primary: toLocation(...address),
+        epoch: details && Number(field(details, 'config-epoch')),
+        peers: peers.map((peer) => ({
+            id: field(peer, 'runid'),
+            location: toLocation(field(peer, 'ip'), field(peer, 'port')),
+            isConnected: !/disconnected|s_down/.test(field(peer, 'flags')),
+        })),
+    };
+}
+
+/** Reads a value from a reply in which names and values alternate. */
+function field(reply: readonly string[], name: string): string {
+    return reply.find((_, index) => index % 2 === 1 && reply[index - 1] === name) ?? '';
+}
+
+function toLocation(host = '', port = ''): Location {
+    return { host, port: Number(port) };
+}

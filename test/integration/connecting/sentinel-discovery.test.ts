@@ -1,0 +1,300 @@
+import dns from 'node:dns';
+import { assert } from 'chai';
+import { Redis, SentinelConnector } from 'ioredis';
+import type { RedisOptions } from 'ioredis';
+import { Descriptor, References } from 'pip-services4-components-node';
+import { CredentialParams } from 'pip-services4-config-node';
+import { isTransientError } from '../../../src';
+import type { RedisLock } from '../../../src';
+import { assertRejects } from '../../support/assertRejects';
+import { openConnection } from '../../support/connections';
+import { afterTest } from '../../support/hooks';
+import { connectionSettings, createLock, openLock } from '../../support/locks';
+import type { Settings } from '../../support/locks';
+import { recordClients } from '../../support/recordClients';
+import { RedisServer } from '../../support/RedisServer';
+import { realTime, stubTime } from '../../support/stubTime';
+import { TcpProxy } from '../../support/TcpProxy';
+import { openObservedLock, TelemetryRecorder } from '../../support/telemetry';
+import { waitFor } from '../../support/waitFor';
+
+interface Address {
+    readonly host: string;
+    readonly port: number;
+}
+
+const APP_USER = { 'sentinel_credential.username': 'app', 'sentinel_credential.password': 'secret' };
+const REQUIRED_PERMISSION = '+sentinel|get-master-addr-by-name';
+const OPTIONAL_QUESTIONS = '+sentinel|master +sentinel|sentinels +sentinel|myid';
+const SUBSCRIPTION = '+subscribe &+switch-master';
+
+/** On a busy machine, a Sentinel of Redis 6.2 can enter TILT mode, and perform no failover for 30 s. */
+const FAILOVER_TIMEOUT_MS = 60_000;
+
+async function startSentinel({ host, port }: Address): Promise<RedisServer> {
+    const config = `sentinel monitor locks ${host} ${port} 1\nsentinel down-after-milliseconds locks 60000`;
+    const sentinel = await RedisServer.start(['--sentinel'], config);
+    await sentinel.client.call('SENTINEL', 'DEBUG', 'tilt-period', '100').catch(String);
+    return sentinel;
+}
+
+function seededBy(...seeds: Address[]): Settings {
+    return { ...connectionSettings(seeds), 'options.topology': 'sentinel', 'options.sentinel_name': 'locks' };
+}
+
+function applicationClient({ host, port }: Address, options: Omit<RedisOptions, 'replyMapping'> = {}): Redis {
+    return new Redis({ sentinels: [{ host, port }], name: 'locks', lazyConnect: true, ...options });
+}
+
+/** Waits until the client takes its locks on this server. */
+async function waitUntilLocksOn(server: RedisServer, lock: RedisLock): Promise<void> {
+    let attempts = 0;
+    await waitFor(async () => {
+        const key = `key-${attempts++}`;
+        const lease = await lock.tryAcquire(null, key, { autoRenew: false }).catch(() => null);
+        return lease !== null && (await server.client.get(key)) === lease.holderId;
+    });
+}
+
+async function subscriberCount({ client }: RedisServer): Promise<number> {
+    return String(await client.client('LIST')).split(' sub=1 ').length - 1;
+}
+
+async function dropClients({ client }: RedisServer): Promise<void> {
+    for (const type of ['normal', 'pubsub']) await client.call('CLIENT', 'KILL', 'TYPE', type);
+}
+
+/** Makes the client ask the Sentinels every 100 ms instead of every 30 s. */
+function refreshOften(): void {
+    stubTime({ startTimer: (delay, action) => realTime.startTimer(delay === 30_000 ? 100 : delay, action) });
+}
+
+suite('Finding the primary through Sentinels', () => {
+    let primary: RedisServer;
+    let replica: RedisServer;
+    let sentinel: RedisServer;
+
+    setup(async () => {
+        primary = await RedisServer.start(['--repl-diskless-sync-delay', '0']);
+        replica = await RedisServer.start(['--replicaof', primary.host, String(primary.port)]);
+        await primary.waitForReplica();
+        sentinel = await startSentinel(primary);
+    });
+
+    /** The old primary is never demoted, so only the Sentinel can tell a client to leave it. */
+    async function failOver(): Promise<void> {
+        await primary.client.call('ACL', 'SETUSER', 'default', '-slaveof', '-replicaof', '-client');
+        const ask = (question: string): Promise<string> =>
+            sentinel.client.call('SENTINEL', question, 'locks').then(String, String);
+        await waitFor(() => ask('FAILOVER'), 'OK', FAILOVER_TIMEOUT_MS);
+        await waitFor(async () => (await ask('MASTER')).includes(`,port,${replica.port},`), true, FAILOVER_TIMEOUT_MS);
+    }
+
+    async function startPeer(): Promise<RedisServer> {
+        const peer = await startSentinel(primary);
+        for (const { client } of [sentinel, peer]) {
+            await waitFor(async () =>
+                String(await client.call('SENTINEL', 'SENTINELS', 'locks')).includes('flags,sentinel,link'),
+            );
+        }
+        return peer;
+    }
+
+    async function setAppUser(rules: string): Promise<void> {
+        await sentinel.client.call('ACL', 'SETUSER', 'app', 'on', ...rules.split(' '));
+    }
+
+    for (const [description, permissions, warningCount] of [
+        ['the documented permissions', `${OPTIONAL_QUESTIONS} ${SUBSCRIPTION}`, 0],
+        ['no permission for the optional questions', SUBSCRIPTION, 0],
+        ['no permission to subscribe', OPTIONAL_QUESTIONS, 1],
+        ['no permission for the optional questions or the channel', '+subscribe', 1],
+    ] as const) {
+        test(`follows the planned failover of a single Sentinel with ${description}`, async () => {
+            await setAppUser(`>secret resetchannels ${REQUIRED_PERMISSION} ${permissions}`);
+            const recorder = new TelemetryRecorder();
+            const lock = await openObservedLock(recorder, { ...seededBy(sentinel), ...APP_USER });
+            await failOver();
+            await waitUntilLocksOn(replica, lock);
+            assert.lengthOf(recorder.linesMatching(/^warn .*\+subscribe and &\+switch-master/), warningCount);
+        });
+    }
+
+    test('polls a Sentinel that denies SUBSCRIBE over its existing connection', async () => {
+        await setAppUser(`>secret ${REQUIRED_PERMISSION}`);
+        const proxy = await TcpProxy.start(sentinel.port);
+        await openLock({ ...seededBy(proxy), ...APP_USER, 'options.connect_timeout': 60_000 });
+        // The log counts how often each of the optional questions has been denied.
+        await waitFor(async () => /count,([4-9]|\d\d)/.test(String(await sentinel.client.call('ACL', 'LOG'))));
+        assert.strictEqual(proxy.connectionCount, 1);
+    });
+
+    test('follows a failover that it has missed while the Sentinel was unreachable', async () => {
+        const proxy = await TcpProxy.start(sentinel.port);
+        const lock = await openLock(seededBy(proxy));
+        proxy.redirect(1);
+        proxy.disconnect();
+        await failOver();
+        proxy.redirect(sentinel.port);
+        await waitUntilLocksOn(replica, lock);
+    });
+
+    test('leaves a replaced primary although the Sentinel accepts no new connection', async () => {
+        refreshOften();
+        const proxy = await TcpProxy.start(sentinel.port);
+        const { events } = await openConnection(seededBy(proxy));
+        proxy.redirect(1);
+        const { connectionCount } = proxy;
+        await waitFor(() => proxy.connectionCount > connectionCount);
+        await failOver();
+        await waitFor(() => events.join(), 'lost');
+    });
+
+    test('moves the subscriber to the new primary', async () => {
+        const { connection } = await openConnection(seededBy(sentinel));
+        await connection.subscribe('channel', () => undefined);
+        await failOver();
+        await waitFor(async () => (await replica.client.pubsub('CHANNELS')).includes('channel'));
+    });
+
+    test('has a replica confirm each lock with options.replicas', async () => {
+        const lock = await openLock({ ...seededBy(sentinel), 'options.replicas': 1, 'options.grace_period': 0 });
+        const { holderId } = await lock.acquire(null, 'key');
+        assert.strictEqual(await replica.client.get('key'), holderId);
+        assert.include(await primary.client.info('commandstats'), 'cmdstat_wait:');
+    });
+
+    test('outvotes a first seed that belongs to another deployment', async () => {
+        const stranger = await startSentinel(await RedisServer.start());
+        await waitUntilLocksOn(primary, await openLock(seededBy(stranger, sentinel, await startPeer())));
+    });
+
+    test('gets past a first seed that names a dead server, although the vote is tied', async () => {
+        const stale = await startSentinel({ host: primary.host, port: 1 });
+        await waitUntilLocksOn(primary, await openLock(seededBy(stale, sentinel)));
+    });
+
+    test('reconnects through a learned Sentinel after the only seed has died', async () => {
+        const peer = await startPeer();
+        const lock = await openLock(seededBy(sentinel));
+        await waitFor(() => subscriberCount(peer), 1);
+        await sentinel.kill();
+        await dropClients(primary);
+        await waitUntilLocksOn(primary, lock);
+    });
+
+    test('forgets a Sentinel that has left the group', async () => {
+        refreshOften();
+        const [peer, remaining] = await Promise.all([startPeer(), startPeer()]);
+        await openLock(seededBy(sentinel));
+        await waitFor(() => subscriberCount(peer), 1);
+        await peer.client.call('SENTINEL', 'REMOVE', 'locks');
+        await peer.client.call('SENTINEL', 'MONITOR', 'locks', primary.host, 1, 1);
+        for (const { client } of [sentinel, remaining]) await client.call('SENTINEL', 'RESET', 'locks');
+        await waitFor(() => subscriberCount(peer), 0);
+    });
+
+    test('looks up a rotated Sentinel password while the primary stays connected', async () => {
+        await setAppUser('>first +@all allchannels');
+        let password = 'first';
+        const store = { lookup: async () => CredentialParams.fromTuples('username', 'app', 'password', password) };
+        const lock = createLock({ ...seededBy(sentinel), 'sentinel_credential.store_key': 'sentinel' });
+        lock.setReferences(References.fromTuples(new Descriptor('test', 'credential-store', '*', '*', '1.0'), store));
+        await lock.open(null);
+        password = 'second';
+        await setAppUser('resetpass >second');
+        await dropClients(sentinel);
+        await waitFor(() => subscriberCount(sentinel), 1);
+    });
+
+    test('reports a missing primary as a transient error with the name and the cause', async () => {
+        const lock = await openLock(seededBy(sentinel, { host: sentinel.host, port: 1 }));
+        await sentinel.client.call('SENTINEL', 'REMOVE', 'locks');
+        await dropClients(primary);
+        await waitFor(async () => {
+            const error = await assertRejects(lock.tryAcquire(null, 'key'), 'CONNECTION_FAILED');
+            assert.isTrue(isTransientError(error));
+            return /"locks" .*no Sentinel reported a primary: No such master/.test(error.message);
+        });
+    });
+
+    test('piles up no listeners while there is no primary', async () => {
+        const original = applicationClient(sentinel);
+        const clients = recordClients(original);
+        await openLock({}, original);
+        const listenerCounts: number[] = [];
+        const client = clients[0] ?? assert.fail();
+        client.on('error', () => listenerCounts.push(client.stream.listenerCount('error')));
+        await sentinel.kill();
+        await dropClients(primary);
+        await waitFor(() => listenerCounts.length > 4);
+        assert.strictEqual(listenerCounts[4], listenerCounts[1]);
+    });
+
+    test('starts no second lookup of a name while the first one hangs', async () => {
+        const { lookup } = dns;
+        const callbacks: ((error: Error) => void)[] = [];
+        const hang = (host: string, options: dns.LookupOptions, callback: () => void): unknown =>
+            host === 'slow.test' ? callbacks.push(callback) : lookup(host, options, callback);
+        Object.assign(dns, { lookup: hang });
+        afterTest(() => {
+            Object.assign(dns, { lookup });
+            for (const callback of callbacks) callback(new Error('EAI_AGAIN'));
+        });
+        const settings = seededBy(sentinel, { host: 'slow.test', port: 1 });
+        await Promise.all([openLock(settings), openLock(settings)]);
+        assert.lengthOf(callbacks, 1);
+    });
+
+    test('close ends the connections to all Sentinels', async () => {
+        const peer = await startPeer();
+        const lock = await openLock(seededBy(sentinel));
+        await waitFor(() => subscriberCount(peer), 1);
+        await lock.close(null);
+        for (const server of [sentinel, peer]) await waitFor(() => subscriberCount(server), 0);
+    });
+
+    suite("with an application's client", () => {
+        test('applies natMap to the primary and to the learned Sentinels', async () => {
+            const servers = [primary, await startPeer()];
+            const proxies = await Promise.all(servers.map(({ port }) => TcpProxy.start(port)));
+            const natMap = Object.fromEntries(
+                proxies.map(({ host, port }, index) => [`${host}:${servers[index]?.port}`, { host, port }]),
+            );
+            await openLock({}, applicationClient(sentinel, { natMap }));
+            for (const proxy of proxies) await waitFor(() => proxy.connectionCount > 0);
+        });
+
+        test('follows a failover although a natMap function leads every primary to one gateway', async () => {
+            const gateway = await TcpProxy.start(primary.port);
+            const { host, port } = gateway;
+            const lock = await openLock({}, applicationClient(sentinel, { natMap: () => ({ host, port }) }));
+            gateway.redirect(replica.port);
+            await failOver();
+            await waitUntilLocksOn(replica, lock);
+            assert.isAbove(gateway.connectionCount, 1);
+        });
+
+        test('asks only the seeds with updateSentinels: false', async () => {
+            const peer = await startPeer();
+            await openLock({}, applicationClient(sentinel, { updateSentinels: false }));
+            assert.deepEqual([await subscriberCount(sentinel), await subscriberCount(peer)], [1, 0]);
+        });
+
+        test('keeps its own Connector, and follows a failover through it', async () => {
+            let attempts = 0;
+            class CountingConnector extends SentinelConnector {
+                override connect(...parameters: Parameters<SentinelConnector['connect']>) {
+                    attempts += 1;
+                    return super.connect(...parameters);
+                }
+            }
+            const Connector = CountingConnector as RedisOptions['Connector'];
+            const lock = await openLock({}, applicationClient(sentinel, { Connector }));
+            await waitFor(() => subscriberCount(sentinel), 1);
+            await failOver();
+            await waitUntilLocksOn(replica, lock);
+            assert.isAbove(attempts, 1);
+        });
+    });
+});
