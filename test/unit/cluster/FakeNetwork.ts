@@ -98,7 +98,7 @@ class FakeClient extends EventEmitter {
     }
 
     get stream(): object {
-        return { remoteAddress: this.#node.host, on: () => undefined, destroy: () => undefined };
+        return Object.assign(new EventEmitter(), { remoteAddress: this.#node.host, destroy: () => undefined });
     }
 
     call(...words: string[]): Promise<unknown> {
