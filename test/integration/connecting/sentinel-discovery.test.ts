@@ -218,18 +218,20 @@ suite('Finding the primary through Sentinels', () => {
         });
     });
 
-    test('piles up no listeners while there is no primary', async () => {
-        const original = applicationClient(sentinel);
-        const clients = recordClients(original);
-        await openLock({}, original);
-        const listenerCounts: number[] = [];
-        const client = clients[0] ?? assert.fail();
-        client.on('error', () => listenerCounts.push(client.stream.listenerCount('error')));
-        await sentinel.kill();
-        await dropClients(primary);
-        await waitFor(() => listenerCounts.length > 4);
-        assert.strictEqual(listenerCounts[4], listenerCounts[1]);
-    });
+    for (const Connector of [undefined, SentinelConnector as RedisOptions['Connector']]) {
+        test(`piles up no listeners while ${Connector ? "an application's Connector finds" : 'there is'} no primary`, async () => {
+            const original = applicationClient(sentinel, { Connector });
+            const clients = recordClients(original);
+            await openLock({}, original);
+            const listenerCounts: number[] = [];
+            const client = clients[0] ?? assert.fail();
+            client.on('error', () => listenerCounts.push(client.stream.listenerCount('error')));
+            await sentinel.kill();
+            await dropClients(primary);
+            await waitFor(() => listenerCounts.length > 4);
+            assert.strictEqual(listenerCounts[4], listenerCounts[1]);
+        });
+    }
 
     test('starts no second lookup of a name while the first one hangs', async () => {
         const { lookup } = dns;
