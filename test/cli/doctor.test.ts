@@ -54,6 +54,20 @@ suite('redis-lock doctor', () => {
         assert.deepEqual(await server.client.keys('*'), []);
     });
 
+    test('rejects a key as its argument, and locks nothing', async () => {
+        const server = await RedisServer.start();
+        assert.strictEqual((await runCli(['doctor', 'order:42'], { uri: uriOf(server) })).exitCode, 64);
+        assert.strictEqual(await server.scriptCalls(), 0);
+    });
+
+    test('rejects a URI in place of a key, without printing its password', async () => {
+        for (const flags of [[], ['--probe-key']]) {
+            const { stdout, stderr, exitCode } = await runCli(['doctor', ...flags, 'redis://:secret@host']);
+            assert.strictEqual(exitCode, 64);
+            assert.notInclude(stdout + stderr, 'secret');
+        }
+    });
+
     test('reports a server that evicts locks', async () => {
         const server = await RedisServer.start(['--maxmemory', '100mb', '--maxmemory-policy', 'volatile-lru']);
         assert.match(report(await diagnose({ uri: uriOf(server) }), 'eviction'), /^error: .*volatile-lru.*noeviction/);
@@ -93,19 +107,19 @@ suite('redis-lock doctor', () => {
             assert.match(report(await diagnose(await startWithUser()), 'locking'), /^error: .*key.*ACL permissions/);
         });
 
-        test('locks the key that is given as an argument', async () => {
-            assert.match(report(await diagnose(await startWithUser(), 'app:doctor'), 'locking'), /^ok/);
+        test('locks the key that is given with --probe-key', async () => {
+            assert.match(report(await diagnose(await startWithUser(), '--probe-key', 'app:doctor'), 'locking'), /^ok/);
         });
 
         for (const rule of ['resetchannels', '-publish']) {
             test(`warns that waiters poll (${rule})`, async () => {
-                const findings = await diagnose(await startWithUser('&*', rule), 'app:doctor');
+                const findings = await diagnose(await startWithUser('&*', rule), '--probe-key', 'app:doctor');
                 assert.match(report(findings, 'notifications'), /^warning: .*poll.*redis-lock:\*/);
             });
         }
 
         test('says what it cannot check without INFO', async () => {
-            const findings = await diagnose(await startWithUser('-info'), 'app:doctor');
+            const findings = await diagnose(await startWithUser('-info'), '--probe-key', 'app:doctor');
             assert.match(report(findings, 'eviction'), /^warning: .*INFO/);
             assert.match(report(findings, 'failover'), /^warning: .*INFO/);
         });
