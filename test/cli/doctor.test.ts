@@ -2,6 +2,7 @@ import { assert } from 'chai';
 import type { Finding } from '../../src/bin/diagnostics/Finding';
 import { RedisServer } from '../support/RedisServer';
 import { ReplicatedPair } from '../support/ReplicatedPair';
+import { TcpProxy } from '../support/TcpProxy';
 import { runCli, UNREACHABLE_URI, uriOf, writeConfig } from './Cli';
 import type { CliOptions } from './Cli';
 
@@ -132,6 +133,20 @@ suite('redis-lock doctor', () => {
             /^warning: .*Set options.replicas to 1 /,
         );
     });
+
+    for (const count of [2, 3]) {
+        test(`fails if ${count} of 3 Redlock addresses lead to one server, and names them`, async () => {
+            const [server, other] = await Promise.all([RedisServer.start(), RedisServer.start()]);
+            const aliases = await Promise.all(Array.from({ length: count }, () => TcpProxy.start(server.port)));
+            const findings = await diagnoseConfig({
+                connections: [other, ...aliases].slice(-3).map((node) => ({ uri: uriOf(node) })),
+                options: { topology: 'redlock', grace_period: 0 },
+            });
+            const addresses = aliases.map(({ host, port }) => `${host}:${port}`).join(', ');
+            assert.include(report(findings, 'failover'), `error: The Redlock nodes ${addresses} have the same run_id`);
+            assert.notInclude(report(findings, 'failover'), 'tolerates');
+        });
+    }
 
     test('names the Redlock node that is down, although locking still works', async () => {
         const [first, second] = await Promise.all([RedisServer.start(), RedisServer.start()]);

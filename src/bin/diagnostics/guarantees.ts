@@ -3,7 +3,7 @@
  * docs/guarantees.md#restart-and-failover.
  */
 import type { Settings } from '../../config/settings';
-import { ok, warning } from './Finding';
+import { error, ok, warning } from './Finding';
 import type { Verdict } from './Finding';
 import type { Observations, PrimaryObservation } from './observe';
 
@@ -43,6 +43,16 @@ export function checkFailover(observations: Observations): Verdict[] {
 }
 
 function judgeRedlock({ primaries, connections }: Observations): Verdict[] {
+    const duplicates = addressesOfSameServer(primaries);
+    if (duplicates.length > 0) {
+        return duplicates.map((addresses) =>
+            error(
+                `The Redlock nodes ${addresses.join(', ')} have the same run_id, so they are one server. ` +
+                    'Its vote counts more than once, so a lock can have two holders.',
+                'Give each node an independent server.',
+            ),
+        );
+    }
     const replicated = primaries.filter((primary) => (connectedReplicas(primary) ?? 0) > 0);
     if (replicated.length > 0) {
         return replicated.map(({ address }) =>
@@ -56,6 +66,16 @@ function judgeRedlock({ primaries, connections }: Observations): Verdict[] {
     return [
         ok(`Redlock needs no failover, and tolerates the loss of ${tolerated} of its ${connections.length} nodes.`),
     ];
+}
+
+/** Returns each group of addresses that lead to one server. A node that does not reveal its `run_id` is in no group. */
+function addressesOfSameServer(primaries: readonly PrimaryObservation[]): string[][] {
+    const addressesByRunId = new Map<string, string[]>();
+    for (const { address, info } of primaries) {
+        const runId = info['run_id'];
+        if (runId) addressesByRunId.set(runId, [...(addressesByRunId.get(runId) ?? []), address]);
+    }
+    return [...addressesByRunId.values()].filter((addresses) => addresses.length > 1);
 }
 
 function judgeReplication(primary: PrimaryObservation, settings: Settings): Verdict {
