@@ -209,6 +209,21 @@ suite('redis-lock', () => {
             assert.match((await cli('inspect', 'key')).stdout, /^Permits: +3 in use, .*: 2, unlimited$/m);
         });
 
+        test('does not take an exclusive waiter of a semaphore for a disagreement', async () => {
+            await lock.acquire(null, 'key', { permits: 9 });
+            await enqueue('maintenance', 'key');
+            assert.match((await cli('inspect', 'key')).stdout, /^Permits: +1 of 9 in use$/m);
+        });
+
+        test('shows no permits while a semaphore is held exclusively', async () => {
+            await lock.acquire(null, 'key');
+            lock.acquire(null, 'key', { permits: 9 }).catch(() => undefined);
+            await waitForWaiters(lock, 'key', 1);
+            const { stdout } = await cli('inspect', 'key');
+            assert.include(parseTable(stdout, 'WAITER')[0], { MODE: 'semaphore' });
+            assert.notMatch(stdout, /permits/i);
+        });
+
         test('shows no permits for a read-write lock', async () => {
             await lock.acquire(null, 'key', { mode: 'shared' });
             await enqueue('writer', 'key');

@@ -37,7 +37,8 @@ function formatLock({ key, holders, waiters, firstWaiters, expiresIn }: LockInfo
     } else {
         const since = ownHolders.map(({ acquiredAt }) => acquiredAt).reduce((a, b) => (a < b ? a : b));
         summary.push(['State:', `held since ${formatPastTime(since)}`], ['Expires:', formatExpiry(expiresIn)]);
-        if (limits.length > 0) summary.push(['Permits:', formatUsage(ownHolders, limits)]);
+        const isExclusive = ownHolders.some(({ mode }) => mode === 'exclusive');
+        if (limits.length > 0 && !isExclusive) summary.push(['Permits:', formatUsage(ownHolders, limits)]);
         details.push(formatHolders(ownHolders, showsPermits));
         const owners = ownHolders.flatMap((holder) => (holder.owner ? [[shortIdOf(holder), holder.owner]] : []));
         if (owners.length > 0) details.push(formatTable([['HOLDER', 'OWNER'], ...owners]));
@@ -49,10 +50,14 @@ function formatLock({ key, holders, waiters, firstWaiters, expiresIn }: LockInfo
     return [formatTable(summary), ...details].join('\n\n');
 }
 
-/** The different `permits` of the callers, in ascending order. Empty if no caller uses the key as a semaphore. */
+/**
+ * The different `permits` of the callers, in ascending order. Empty if no caller uses the key as a semaphore. An
+ * exclusive caller takes the whole key whatever its limit is, so it does not disagree with anyone.
+ */
 function semaphoreLimits(callers: readonly LockWaiter[]): number[] {
     if (!callers.some(({ mode }) => mode === 'semaphore')) return [];
-    return [...new Set(callers.map(({ permits }) => permits))].sort((a, b) => a - b);
+    const limits = callers.filter(({ mode }) => mode !== 'exclusive').map(({ permits }) => permits);
+    return [...new Set(limits)].sort((a, b) => a - b);
 }
 
 function formatUsage(holders: readonly LockHolder[], limits: readonly number[]): string {
