@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
 import { waitForWaiters } from '../support/lockState';
-import { openLock } from '../support/locks';
+import { connectionSettings, openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 import { Cli, runCli, UNREACHABLE_URI, uriOf } from './Cli';
@@ -111,6 +111,46 @@ suite('redis-lock', () => {
             assert.strictEqual((await onRedlock('release', 'key', '--force')).exitCode, 0);
             assert.deepEqual([await server.client.get('key'), await other.client.get('key')], [null, null]);
         });
+    });
+
+    suite('release --force on a Redlock whose nodes have different values', () => {
+        /** Writes one value to each node. A name in capitals becomes one of our holder ids. */
+        async function startRedlock(names: string): Promise<[RedisLock, () => Promise<CliResult>]> {
+            const holderIdSuffix = holderIdOf('', 'request-7');
+            const nodes = await Promise.all(
+                names.split(', ').map(async (name) => {
+                    const node = await RedisServer.start();
+                    const value = name + (/[A-Z]/.test(name) ? holderIdSuffix : APPLICATION_DATA);
+                    if (name !== 'none') await node.client.set('key', value, 'PX', 600_000);
+                    return node;
+                }),
+            );
+            const settings = { ...connectionSettings(nodes), 'options.topology': 'redlock', 'options.grace_period': 0 };
+            const flags = Object.entries(settings).flatMap(([name, value]) => ['--set', `${name}=${value}`]);
+            return [await openLock(settings), () => runCli(['release', 'key', '--force', ...flags])];
+        }
+
+        for (const names of ['a, b, b', 'none, b, c', 'a, b, c', 'none, B, C', 'none, b, b, c, c']) {
+            test(`frees the key from ${names}`, async () => {
+                const [redlock, release] = await startRedlock(names);
+                assert.isNotEmpty((await redlock.inspect(null, 'key')).holders);
+                const { stdout, exitCode } = await release();
+                assert.strictEqual(exitCode, 0);
+                assert.notInclude(stdout, APPLICATION_DATA);
+                assert.isNotNull(await redlock.tryAcquire(null, 'key'));
+            });
+        }
+
+        for (const names of ['A, b, b', 'a, B, B', 'A, B, B']) {
+            test(`fails because a holder of ${names} remains, and frees the key in a second run`, async () => {
+                const [redlock, release] = await startRedlock(names);
+                const { stderr, exitCode } = await release();
+                assert.include(stderr, 'is still held');
+                assert.strictEqual(exitCode, 1);
+                assert.strictEqual((await release()).exitCode, 0);
+                assert.isNotNull(await redlock.tryAcquire(null, 'key'));
+            });
+        }
     });
 
     suite('list', () => {
@@ -334,6 +374,12 @@ suite('redis-lock', () => {
                 await runCli(['release', 'order', '--holder', 'job-1'], { uri: uriOf(server), terminal: true });
                 assert.strictEqual(await server.client.exists('order'), 0);
             });
+        });
+
+        test('succeeds if a waiter takes over', async () => {
+            await lock.acquire(null, 'order');
+            await enqueue('next', 'order');
+            assert.strictEqual((await cli('release', 'order')).exitCode, 0);
         });
 
         test('succeeds on a free key', async () => {

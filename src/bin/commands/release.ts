@@ -1,10 +1,10 @@
 import { isatty } from 'node:tty';
 import { validateKey } from '../../keys';
-import { forceRelease, inspectLock } from '../../lock/administration';
+import { describeLock, forceRelease } from '../../lock/administration';
 import type { LockHolder } from '../../lock/LockInfo';
 import { parseHolderId } from '../../store/holderId';
 import { forcedRelease } from '../../store/LockStore';
-import type { LockStore } from '../../store/LockStore';
+import type { LockStore, StoredLock } from '../../store/LockStore';
 import { ExitCode } from '../exitCodes';
 import { formatForeignValues, formatHolders, shortIdOf } from '../format';
 import { confirm, print, printMessage } from '../output';
@@ -22,12 +22,13 @@ export interface ReleaseOptions {
 /** Force-releases a lock. A value that this library did not write is never printed, and deleted only with `force`. */
 export async function release(store: LockStore, key: string, options: ReleaseOptions): Promise<number> {
     validateKey(null, key);
-    const { holders } = await inspectLock(store, key);
+    const before = await store.inspect(key);
+    const { holders } = describeLock(key, before);
     const ownHolders = holders.filter((holder) => !holder.foreign);
     // The nodes of a Redlock can have different values, so a key can have both kinds of holder, or several foreign ones.
     const foreignCount = holders.length - ownHolders.length;
     if (foreignCount > 0 && ownHolders.length === 0) {
-        if (options.force) return deleteForeignLock(store, key);
+        if (options.force) return deleteForeignLock(store, key, before);
         return fail(
             `Key "${key}" was not written by this library and may be application data. ` +
                 "If you are sure that it is another library's lock, delete it with --force.",
@@ -40,7 +41,8 @@ export async function release(store: LockStore, key: string, options: ReleaseOpt
             [shortIdOf(holder), holder.holderId, holder.owner].includes(options.holder),
         );
         if (selected.length === 0) return fail(`Lock "${key}" is not held by that holder or owner.`);
-        return releaseHolders(store, key, selected);
+        await releaseHolders(store, key, selected);
+        return ExitCode.OK;
     }
     if (ownHolders.length === 0) {
         print(`Lock "${key}" is not held.`);
@@ -52,33 +54,50 @@ export async function release(store: LockStore, key: string, options: ReleaseOpt
         if (!(await confirm(question))) return fail('Nothing was released.');
     }
     // Release only the holders that were found above. A new holder that took over during the question keeps its lock.
-    return releaseHolders(store, key, ownHolders);
+    await releaseHolders(store, key, ownHolders);
+    return failIfStillBlocked(key, before, await store.inspect(key));
 }
 
-async function releaseHolders(store: LockStore, key: string, holders: readonly LockHolder[]): Promise<number> {
+async function releaseHolders(store: LockStore, key: string, holders: readonly LockHolder[]): Promise<void> {
     const released: LockHolder[] = [];
     for (const holder of holders) {
         if (await forceRelease(store, key, { holderId: holder.holderId })) released.push(holder);
     }
     if (released.length === 0) print(`Lock "${key}" was released in the meantime.`);
     else print(`Released lock "${key}" from:\n\n${formatHolders(released)}\n\n${STILL_RUNNING_NOTE}`);
-    return ExitCode.OK;
 }
 
-async function deleteForeignLock(store: LockStore, key: string): Promise<number> {
-    const { holderIds, expiresIn } = await store.inspect(key);
-    if (expiresIn === Infinity) {
+async function deleteForeignLock(store: LockStore, key: string, before: StoredLock): Promise<number> {
+    if (before.expiresIn === Infinity) {
         return fail(`Key "${key}" has no expiry, so it is probably data. If it is not, delete it with redis-cli.`);
     }
-    const values = holderIds.filter((id) => parseHolderId(id) === undefined);
-    const releases = await Promise.all(values.map((value) => store.release(forcedRelease(key, value))));
+    const values = valuesOf(before).filter(isForeign);
+    await Promise.all(values.map((value) => store.release(forcedRelease(key, value))));
     // A release deletes the key only if the key still has the value that `inspect` returned. `inspect` truncates a long
     // value, so a key with a long value is never deleted.
-    if (releases.length === 0 || releases.includes(false)) {
+    const after = await store.inspect(key);
+    if (after.holderIds.some(isForeign)) {
         return fail(`Key "${key}" was not deleted: its value has changed, or is too large to be a lock.`);
     }
     print(`Deleted the foreign lock "${key}".\n\n${STILL_RUNNING_NOTE}`);
-    return ExitCode.OK;
+    return failIfStillBlocked(key, before, after);
+}
+
+/**
+ * Removing the holders of a Redlock can uncover a value that only some nodes have, and that blocks the key too. A
+ * waiter that has taken over is no failure, so only the values from before the release count.
+ */
+function failIfStillBlocked(key: string, before: StoredLock, after: StoredLock): number {
+    if (!valuesOf(before).some((value) => after.holderIds.includes(value))) return ExitCode.OK;
+    return fail(`Key "${key}" is still held. Check its remaining holder with "inspect" before you release it again.`);
+}
+
+function valuesOf({ holderIds, minorityIds = [] }: StoredLock): string[] {
+    return [...holderIds, ...minorityIds];
+}
+
+function isForeign(value: string): boolean {
+    return parseHolderId(value) === undefined;
 }
 
 function fail(message: string): number {
