@@ -28,17 +28,20 @@ export function explainTimeout(request: AcquireRequest, contention: Contention, 
     return mayBeNested(request, contention, clientIds) ? `${description} ${NESTING_HINT}` : description;
 }
 
-/** Logs who held the lock, because the error does not say so. If Redis has stopped answering, it logs that instead. */
+/**
+ * Logs a timeout. Unlike the error, the line says who held the lock, if that is known. For a semaphore, it also says
+ * what the call asked for.
+ */
 export function logTimeout(telemetry: Telemetry, request: AcquireRequest, contention: Contention): void {
-    const explanation = contention.isLastRequestUnanswered ? UNANSWERED : describeWaitAndHolder(contention);
-    if (explanation === undefined) return;
+    const { permits, weight } = request;
+    let explanation = contention.isLastRequestUnanswered ? UNANSWERED : describeWaitAndHolder(contention);
+    if (permits > 1 && permits < Infinity) explanation += ` This call had permits: ${permits} and weight: ${weight}.`;
     telemetry.log('info', request, 'Timed out waiting for lock %s. %s', formatKeys([contention.key]), explanation);
 }
 
-/** Returns undefined if the holder cannot be identified. */
-function describeWaitAndHolder(contention: Contention): string | undefined {
+function describeWaitAndHolder(contention: Contention): string {
     const holder = parseHolderId(contention.holderId ?? '');
-    if (holder === undefined) return undefined;
+    if (holder === undefined) return describeWait(contention);
     let holderText = `${holder.host} (pid ${holder.pid})`;
     if (holder.traceId !== undefined) holderText += `, with trace id ${JSON.stringify(holder.traceId)}`;
     const age = Math.max(0, wallClockNow() - holder.requestedAt);

@@ -138,6 +138,16 @@ suite('Holder details', () => {
             assert.deepEqual(error.details.getAsObject(), { key: 'key' });
         });
 
+        test('logs a foreign holder without its value', async () => {
+            const recorder = new TelemetryRecorder();
+            const caller = await openObservedLock(recorder, redis.settings);
+            await redis.client.set('key', 'secret');
+            await assertRejects(caller.acquire('request-2', 'key', { timeout: 0 }), 'LOCK_TIMEOUT');
+            assert.deepEqual(recorder.linesMatching(/Timed out|secret/), [
+                'info request-2: Timed out waiting for lock "key". It is held by a foreign holder.',
+            ]);
+        });
+
         test("logs the holder's host and pid under the caller's trace id", async () => {
             const recorder = new TelemetryRecorder();
             const caller = await openObservedLock(recorder, redis.settings);

@@ -85,6 +85,25 @@ for (const storeName of ['Redis', 'MemoryStore']) {
             assert.include(message, '"later key" (and 1 more key). It changed hands during the wait.');
         });
 
+        test('is logged for a semaphore, with the permits and the weight of the call', async () => {
+            await lock.acquire(null, 'key', { permits: 9, weight: 6 });
+            await assertRejects(lock.acquire(null, 'key', { permits: 8, weight: 4, timeout: 0 }), 'LOCK_TIMEOUT');
+            assert.lengthOf(recorder.linesMatching(/Timed out .*"key".* permits: 8 and weight: 4\.$/), 1);
+        });
+
+        test('is logged for a writer that has waited for readers', async () => {
+            await lock.acquire(null, 'key', { mode: 'shared' });
+            await timeOut('key', async () => undefined);
+            assert.lengthOf(recorder.linesMatching(/Timed out .*"key".* ahead of this call at the end\.$/), 1);
+        });
+
+        test('is not logged for a call that maxWaiters rejects', async () => {
+            await lock.acquire(null, 'key', { permits: 2, weight: 2 });
+            void (await enqueue(1));
+            await assertRejects(lock.acquire(null, 'key', { permits: 2, maxWaiters: 1 }), 'LOCK_TIMEOUT');
+            assert.isEmpty(recorder.linesMatching(/Timed out/));
+        });
+
         test('makes no claim about the holders of a shared lock', async () => {
             await lock.acquire(null, 'key', { mode: 'shared' });
             const message = await timeOut('key', async () => undefined);
