@@ -49,6 +49,8 @@ const INVALID_VALUES: readonly [name: string, value: Settings[string], message: 
     ['key_prefix', 'app:', /options\.key_prefix/],
     ['keyPrefix', 'app:', /options\.key_prefix/],
     ['KEY-PREFIX', 'app:', /options\.key_prefix/],
+    ['prefix', 'app:', /options\.key_prefix/],
+    ['namespace', 'app', /options\.key_prefix/],
     ['dbNum', 2, /options\.db_num/],
     ['gracePeriod', 60_000, /options\.grace_period/],
     ['storeKey', 'login', /credential\.store_key/],
@@ -59,6 +61,7 @@ const INVALID_VALUES: readonly [name: string, value: Settings[string], message: 
     ['sentinelCredential.password', SECRET, /Did you mean sentinel_credential\?/],
     ['db', 2, /options\.db_num/],
     ['tls', true, /does not turn TLS on/],
+    ['TLS', true, /does not turn TLS on/],
     ['enableTLS', true, /does not turn TLS on/],
     ['url', `rediss://:${SECRET}@one`, /connection\.uri/],
 ];
@@ -120,13 +123,17 @@ suite('Configuration validation', () => {
                 collection: 'a',
                 'actions.ttl': 1,
                 'dependencies.logger': 'b',
-                prefix: 'c',
                 key: 'd',
                 'cache.keyPrefix': 'e',
-                USER: 'f',
             }),
         );
     });
+
+    for (const name of ['USER', 'REPLICAS', 'TTL', 'NAMESPACE', 'CREDENTIALS', 'SSL_CERT_FILE', 'S3_USE_SSL']) {
+        test(`ignores the merged environment variable ${name}`, () => {
+            assert.doesNotThrow(() => createLock({ [name]: '3' }));
+        });
+    }
 
     for (const [description, settings, message] of INVALID_COMBINATIONS) {
         test(`rejects ${description}`, async () => {
