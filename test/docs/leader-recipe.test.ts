@@ -52,24 +52,28 @@ suite('The recipe for several loops', () => {
     const KEY = 'background-jobs';
     let lock: RedisLock;
     let errors: string[];
+    /** What the recipe itself has logged, and whether the slow job had ended by then. */
+    let logged: { error: unknown; isLate: boolean }[];
     let holdersAtEnd: number | undefined;
 
     setup(async () => {
         lock = await openLock((await RedisServer.start()).settings);
-        [errors, holdersAtEnd] = [[], undefined];
+        [errors, logged, holdersAtEnd] = [[], [], undefined];
         lock.setLogger({ info: () => undefined, warn: () => undefined, error: (message) => errors.push(message) });
     });
 
     /** Runs `otherJob` beside a slow job, which ends only some time after it has been told to stop. */
-    async function campaign(otherJob: Job): Promise<Election> {
+    async function campaign(otherJob: Job, endSlowJob?: Job): Promise<Election> {
         const slowJob: Job = async (signal) => {
             await once(signal, 'abort');
             // A release that did not wait for the job would precede the second request on this connection.
             await lock.inspect(null, KEY);
             holdersAtEnd ??= (await lock.inspect(null, KEY)).holders.length;
+            await endSlowJob?.(signal);
         };
         const workers = { scheduler: { runDueJobs: slowJob }, outbox: { runDueJobs: otherJob } };
-        const scope = { ...workers, lock, context: null, sleep };
+        const log = (_: string, error: unknown): number => logged.push({ error, isLate: holdersAtEnd !== undefined });
+        const scope = { ...workers, lock, context: null, sleep, console: { error: log } };
         return (await runRecipe(`${recipeWith(KEY)} return election;`, scope)) as Election;
     }
 
@@ -77,7 +81,34 @@ suite('The recipe for several loops', () => {
         const election = await campaign(() => Promise.resolve());
         await waitFor(() => election.isLeader);
         await election.resign();
-        assert.deepEqual({ holdersAtEnd, errors }, { holdersAtEnd: 1, errors: [] });
+        assert.deepEqual({ holdersAtEnd, errors, logged }, { holdersAtEnd: 1, errors: [], logged: [] });
+    });
+
+    test('logs the error of a job that fails while the leader resigns', async () => {
+        const error = new Error('The job failed.');
+        const election = await campaign(
+            () => Promise.resolve(),
+            () => Promise.reject(error),
+        );
+        await waitFor(() => election.isLeader);
+        await election.resign();
+        assert.deepEqual(
+            logged.map((entry) => entry.error),
+            [error],
+        );
+    });
+
+    test('logs an error before the slow job has ended, and not again when that job rethrows it', async () => {
+        const error = new Error('The job failed.');
+        const election = await campaign(
+            async () => {
+                if (errors.length === 0) throw error;
+            },
+            async (signal) => signal.throwIfAborted(),
+        );
+        await waitFor(() => errors.length > 0);
+        await election.resign();
+        assert.deepEqual(logged, [{ error, isLate: false }]);
     });
 
     test('stops the other loop and waits for it, and then reports the error of a loop that has died', async () => {
