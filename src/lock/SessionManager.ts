@@ -19,7 +19,7 @@ const MAX_REMEMBERED_CLIENT_IDS = 10;
  * Decides whether a client may connect, and starts and closes its sessions.
  *
  * While the client is enabled, a call starts a new session unless one is open or opening. The client is enabled by
- * `open`, by `setReferences`, or by a URI or configuration in its constructor. It stays enabled until `close`.
+ * `open`, by `setReferences`, or by an argument to its constructor. It stays enabled until `close`.
  */
 export class SessionManager {
     /**

@@ -137,13 +137,29 @@ suite('The constructor', () => {
             assert.notInclude(inspect(error), SECRET);
         });
     }
+});
 
-    for (const [description, source] of [
-        ['an ioredis client', client],
-        ['a MemoryStore', new MemoryStore()],
+suite('A lock client that is constructed with an ioredis client or a MemoryStore', () => {
+    test("locks without open, in the database that the ioredis client has at the lock's first call", async () => {
+        const { host, port } = await RedisServer.start();
+        const client = new Redis({ host, port, keyPrefix: 'app:' });
+        afterTest(() => client.disconnect());
+        const lock = construct(client);
+        await client.select(2);
+        await lock.withLock(null, 'key', async ({ holderId }) => assert.strictEqual(await client.get('key'), holderId));
+    });
+
+    for (const [description, createSource] of [
+        ['an ioredis client', async () => (await RedisServer.start()).client],
+        ['a MemoryStore', async () => new MemoryStore()],
     ] as const) {
-        test(`still requires open, given ${description}`, async () => {
-            await assertRejects(construct(source).acquire(null, 'key'), 'NOT_OPENED');
+        test(`accepts configure only before its first call, given ${description}`, async () => {
+            const source = await createSource();
+            const lock = construct(source);
+            lock.configure({ options: { key_prefix: 'app:' } });
+            await lock.acquire(null, 'key');
+            assert.isNull(await construct(source).tryAcquire(null, 'app:key'));
+            assert.throws(() => lock.configure({}), /cannot change/);
         });
     }
 });
