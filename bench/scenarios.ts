@@ -193,6 +193,21 @@ The acquisition and the release each need a round trip, so the ideal is 2.`,
         rounds: 5,
         roundMs: 100,
     },
+    oneCaller: {
+        title: 'One caller across a network',
+        description: `One caller acquires a key that nobody else wants across the simulated network, and releases it \
+immediately. This is the most common use of a lock. Each of these locks needs one round trip to acquire the key, and \
+one to release it. The longer a round trip takes, the less their own work matters.`,
+        deployment: 'network',
+        adapters: [thisLock, ...OTHER_LOCKS],
+        ratios: [
+            { of: thisLock, to: LIBRARIES, label: 'best library' },
+            { of: thisLock, to: [bareLock] },
+        ],
+        workloads: [uncontended(1)],
+        rounds: 11,
+        roundMs: 200,
+    },
     uncontended: {
         title: 'Uncontended locks',
         description: `One or 100 callers share one client on loopback. Each caller acquires a key that nobody else wants, \
