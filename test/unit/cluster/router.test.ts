@@ -278,6 +278,19 @@ suite('The slot router', () => {
             assert.deepEqual([driver.isReadyFor(KEY), driver.isReadyFor(OTHER_KEY)], [false, true]);
         });
 
+        test('returns to a primary after a short pause, without waiting for a slot map', async () => {
+            // Longer waits never end, so the test does not depend on the speed of the machine.
+            stubTime({
+                sleep: (delay, signal) => realTime.sleep(delay > 100 ? NEVER_MS : delay, signal),
+                waitAtMost: (promise) => promise,
+            });
+            await open();
+            first.kill();
+            assert.strictEqual(await run(), 'failed');
+            first.acceptsConnections = true;
+            assert.strictEqual(await run(), first.host);
+        });
+
         test('keeps the process alive without a socket, until it is closed', async () => {
             const timers: NodeJS.Timeout[] = [];
             const stopped = new Set<unknown>();

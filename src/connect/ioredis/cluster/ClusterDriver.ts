@@ -108,8 +108,6 @@ export class ClusterDriver extends Driver {
         const slot = hashSlotOf(key);
         const firstOwner = topology.ownerOf(slot);
         const wasUnreachable = firstOwner?.health === 'unreachable';
-        // A dead primary cannot redirect the request to its successor.
-        if (wasUnreachable) await topology.waitForRefresh();
         /** The target of an ASK reply, which applies to one attempt only. */
         let importer: ClusterNode | undefined;
         for (let redirections = 0; ; redirections++) {

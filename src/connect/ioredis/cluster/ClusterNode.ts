@@ -20,9 +20,8 @@ const NOT_A_MEMBER = 'the node at this address does not belong to our Cluster';
 /** The error of a request that was never sent, because its node was closed first. Another node can get the request. */
 export const NODE_CLOSED = connectionClosedError();
 
-/** The pause after a failed connection attempt. It stays short, because requests wait for the next attempt. */
-const MIN_RECONNECT_DELAY_MS = 250;
-const MAX_RECONNECT_DELAY_MS = 500;
+/** The longest pause after a failed connection attempt. It is short, because requests wait for the next attempt. */
+const MAX_RECONNECT_DELAY_MS = 300;
 
 /** The least time between two checks of a node's state, however many requests the node refuses. */
 const MIN_CHECK_INTERVAL_MS = 1000;
@@ -240,7 +239,7 @@ export class ClusterNode implements Primary {
     #lose(cause: unknown, wasIdle: boolean): void {
         if (this.#state.status !== 'connected') {
             this.#health = 'unreachable';
-            this.#nextAttemptAt = monotonicNow() + Math.max(MIN_RECONNECT_DELAY_MS, this.#backoff.nextDelay());
+            this.#nextAttemptAt = monotonicNow() + this.#backoff.nextDelay();
         } else if (!wasIdle) {
             this.#health = 'interrupted';
         }
