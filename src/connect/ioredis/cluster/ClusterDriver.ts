@@ -1,5 +1,5 @@
 import { MAX_TIMER_DELAY_MS, sleep, startTimer, stopTimer, waitAtMost } from '../../../util/time';
-import { connectionClosedError, redirectionLimitError, redirectionOf } from '../../failures';
+import { connectionClosedError, isSlotUnservedReply, redirectionLimitError, redirectionOf } from '../../failures';
 import type { ClientEvents } from '../clientEvents';
 import { Driver } from '../Driver';
 import type { Primary, Request } from '../Driver';
@@ -121,6 +121,11 @@ export class ClusterDriver extends Driver {
             } catch (error) {
                 importer = undefined;
                 if (error === NODE_CLOSED && redirections < MAX_REDIRECTIONS) continue;
+                // A node that has been removed from the Cluster cannot redirect the request to its successor.
+                if (redirections === 0 && isSlotUnservedReply(error)) {
+                    await topology.waitForRefresh();
+                    if (topology.ownerOf(slot) !== firstOwner) continue;
+                }
                 const redirection = redirectionOf(error);
                 if (redirection === undefined) throw error;
                 if (redirections === MAX_REDIRECTIONS) throw redirectionLimitError(error);
