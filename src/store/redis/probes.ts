@@ -118,7 +118,7 @@ async function callAnyPrimary(
     command: string,
     ...args: (string | number)[]
 ): Promise<void> {
-    await anySuccess((await connection.primaries()).map((primary) => primary.call(command, ...args)));
+    await anySuccess(connection.knownPrimaries().map((primary) => primary.call(command, ...args)));
 }
 
 /**

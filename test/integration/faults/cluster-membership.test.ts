@@ -53,6 +53,21 @@ suite('An idle client of a Cluster whose primaries change', () => {
         assert.strictEqual(await seed.client.get(KEY), lease?.holderId);
     });
 
+    test('lists the locks on a new primary', async () => {
+        const lock = await openLock(settings);
+        await addPrimary();
+        await (await openLock(settings)).acquire(null, KEY);
+        assert.lengthOf(await lock.list(null, '*'), 1);
+    });
+
+    test('lists the locks after a primary was removed', async () => {
+        await addPrimary();
+        const lock = await openLock(settings);
+        await removePrimary();
+        await (await openLock(settings)).acquire(null, KEY);
+        assert.lengthOf(await lock.list(null, '*'), 1);
+    });
+
     test('reports a hash slot that no primary serves', async () => {
         const lock = await openLock(settings);
         const { message } = await assertRejects(lock.tryAcquire(null, KEY), 'CONNECTION_FAILED');

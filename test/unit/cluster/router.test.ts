@@ -158,7 +158,7 @@ suite('The slot router', () => {
             await waitForQuestions(second, 2);
             assert.strictEqual(ownerOfKey(), first.host);
             second.replies[SLOTS] = others;
-            await waitFor(async () => (await driver.primaries()).length, 1);
+            await waitFor(() => driver.primaries().length, 1);
         });
 
         test('is not held up by a silent node, and ignores its stale map when it arrives', async () => {

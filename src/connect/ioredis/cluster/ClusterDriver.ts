@@ -60,9 +60,12 @@ export class ClusterDriver extends Driver {
         return !this.#topology.map.isEmpty && this.primaryOf(key)?.health !== 'unreachable';
     }
 
-    async primaries(): Promise<Primary[]> {
-        if (this.#topology.hasFailedPrimary) await this.#topology.waitForRefresh();
+    primaries(): Primary[] {
         return this.#topology.primaries();
+    }
+
+    override refreshPrimaries(): Promise<void> {
+        return this.#topology.waitForRefresh();
     }
 
     primaryOf(key: string): ClusterNode | undefined {
