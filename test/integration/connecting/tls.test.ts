@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createServer } from 'node:tls';
 import { assert } from 'chai';
-import { Redis } from 'ioredis';
+import { Cluster, Redis } from 'ioredis';
 import { isTransientError } from '../../../src';
 import { assertAbandonedRequestIsDiscarded, openConnection } from '../../support/connections';
 import { afterTest } from '../../support/hooks';
@@ -149,6 +149,15 @@ suite('TLS', () => {
     }
 
     const pemOf = (name: string): string => readFileSync(String(settings[`options.tls.${name}`]), 'utf8');
+
+    test("a node that is no seed gets TLS if any seed of an application's Cluster has it", async () => {
+        const tls = { ca: pemOf('ca'), cert: pemOf('cert'), key: pemOf('key'), servername: 'localhost' };
+        // The first seed is dead. The node announces its IP address, which the client cannot match to the second.
+        const seeds = [{ port: 1 }, { host: 'localhost', port: Number(clusterSettings['connection.port']), tls }];
+        const original = new Cluster(seeds, { lazyConnect: true, dnsLookup: (name, done) => done(null, name) });
+        const lock = await openLock({ 'options.connect_timeout': 20_000 }, original);
+        assert.isTrue(await (await lock.acquire(null, 'key')).release());
+    });
 
     test('PEM text is never opened as a file', async () => {
         const [key, original] = [pemOf('key'), fs.readFileSync];
