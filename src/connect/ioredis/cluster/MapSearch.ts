@@ -85,10 +85,12 @@ export class MapSearch {
         const isUnreachable = ({ location }: Source): boolean => this.#owner.isUnreachablePrimary(location);
         for (const node of this.#nodes.filter(isUnreachable)) node.latest = undefined;
         const nodes = rotate(this.#nodes, NODES_PER_ROUND).filter((node) => !isUnreachable(node));
-        await this.#askInTurn([
-            ...nodes.map((node) => () => this.#askNode(node)),
-            ...rotate(this.#seedRotation, SEEDS_PER_ROUND).map((seed) => () => this.#askSeed(seed)),
-        ]);
+        await this.#askInTurn(nodes.map((node) => () => this.#askNode(node)));
+        for (let turn = 0; turn < Math.min(SEEDS_PER_ROUND, this.#seeds.length); turn++) {
+            // A lookup cannot be cancelled, and Node.js runs only two at a time. Leave one for the application.
+            if (this.#dialer.hasPendingLookup) break;
+            await this.#askInTurn(rotate(this.#seedRotation, 1).map((seed) => () => this.#askSeed(seed)));
+        }
         if (this.#status === 'searching' && this.#seemsReplaced()) void this.#confirmReplacement();
     }
 
