@@ -1,9 +1,11 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import { Cluster, Redis, SentinelConnector } from 'ioredis';
 import type { RedisOptions } from 'ioredis';
 import { Descriptor, References } from 'pip-services4-components-node';
 import { CredentialParams } from 'pip-services4-config-node';
 import type { RedisLock } from '../../../src';
+import { assertRejects } from '../../support/assertRejects';
 import { afterTest } from '../../support/hooks';
 import { connectionSettings, createLock, openLock } from '../../support/locks';
 import type { Settings } from '../../support/locks';
@@ -164,5 +166,32 @@ suite('Credentials that expire', () => {
         await renewToken();
         await dropConnections(username);
         await lock.withLock(null, 'key', () => undefined);
+    });
+
+    suite('on Cluster primaries that the client has not used yet', () => {
+        /** Each key is on another primary. */
+        const KEYS = ['a', 'b', 'c'];
+        const STORE_LATENCY_MS = 600;
+        const tryAll = (lock: RedisLock): Promise<unknown> =>
+            Promise.all(KEYS.map((key) => lock.tryAcquire(null, key)));
+
+        for (const [method, call] of Object.entries<(lock: RedisLock) => Promise<unknown>>({
+            tryAcquire: tryAll,
+            list: (lock) => lock.list(null, '*'),
+        })) {
+            test(`${method} waits for the new token of a slow store`, async () => {
+                const lock = await openWithStore(cluster.settings);
+                await renewToken();
+                beforeLookup = () => sleep(STORE_LATENCY_MS);
+                await call(lock);
+            });
+        }
+
+        test('a call reports the rejection if the store has no valid token', async () => {
+            const lock = await openWithStore(cluster.settings);
+            await expireToken();
+            const { message } = await assertRejects(tryAll(lock), 'CONNECTION_FAILED');
+            assert.match(message, /WRONGPASS.*see credential\.username/);
+        });
     });
 });

@@ -28,7 +28,7 @@ const TRYAGAIN_DELAY_MS = 20;
 export class ClusterDriver extends Driver {
     protected readonly hasSingleServer = false;
     readonly #dialer: Dialer;
-    readonly #refreshCredentials: () => void;
+    readonly #refreshCredentials: () => Promise<void>;
     readonly #topology: Topology;
     readonly #keyFinder = new KeyFinder();
     #events: ClientEvents | undefined;
@@ -37,15 +37,16 @@ export class ClusterDriver extends Driver {
     #keepAliveTimer: NodeJS.Timeout | undefined;
 
     /** @param refreshCredentials looks up the credentials again, for the next connection attempt */
-    constructor(dialer: Dialer, address: string, refreshCredentials?: () => void) {
+    constructor(dialer: Dialer, address: string, refreshCredentials?: () => Promise<void>) {
         super(address);
         this.#dialer = dialer;
-        this.#refreshCredentials = () => {
-            if (!this.isClosed) refreshCredentials?.();
+        this.#refreshCredentials = async () => {
+            if (!this.isClosed) await refreshCredentials?.();
         };
         this.#topology = new Topology(dialer, {
+            refreshCredentials: this.#refreshCredentials,
             onError: (fault) => {
-                this.#refreshCredentials();
+                void this.#refreshCredentials();
                 this.#events?.onError(fault);
             },
             onPrimaryLost: (...loss) => this.#events?.onPrimaryLost(...loss),
@@ -150,7 +151,7 @@ export class ClusterDriver extends Driver {
         // A node that is cut off from the others accepts SUBSCRIBE, but relays no messages. That would look like a server
         // that forbids pub/sub. So check the node, which reports an outage if it is cut off.
         node?.suspect();
-        return node && this.#dialer.createClient(node.location).on('end', this.#refreshCredentials);
+        return node && this.#dialer.createClient(node.location).on('end', () => void this.#refreshCredentials());
     }
 
     /** A message can hand a lock to a waiter, so the subscriber's server must belong to our Cluster too. */

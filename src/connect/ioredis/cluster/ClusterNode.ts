@@ -3,7 +3,13 @@ import { reasonOf } from '../../../errors';
 import { outsideCallerContext } from '../../../util/asyncContext';
 import { Backoff } from '../../../util/retry';
 import { monotonicNow, sleep } from '../../../util/time';
-import { classifyFailure, connectionClosedError, isClusterDownReply, isReplyError } from '../../failures';
+import {
+    classifyFailure,
+    connectionClosedError,
+    isAccessDenied,
+    isClusterDownReply,
+    isReplyError,
+} from '../../failures';
 import { observeSockets } from '../clientEvents';
 import type { Primary, Request } from '../Driver';
 import type { Argument, NodeClient } from '../RedisClient';
@@ -33,6 +39,8 @@ const REFUSAL_MEMORY_MS = 1000;
 export interface NodeOwner {
     readonly known: KnownCluster;
     requestRefresh(): void;
+    /** Looks up the credentials again, for the next connection attempt. Never rejects. */
+    refreshCredentials(): Promise<void>;
     /** @param presented the slot map with which the node has shown that it belongs to our Cluster */
     onConnected(presented: SlotMap): void;
     /** A connection or a connection attempt has ended, or the node has turned out to be down. */
@@ -198,7 +206,21 @@ export class ClusterNode implements Primary {
         return verified;
     }
 
-    async #connect(): Promise<Connection> {
+    /**
+     * A node may first be needed hours after the credentials were looked up, when a token has long expired. That is no
+     * outage, so the requests wait for the current credentials, and for one more attempt.
+     */
+    async #connectWithCurrentCredentials(verified: Promise<Connection>): Promise<Connection> {
+        const [rejected, pause] = [this.client, new AbortController()];
+        this.#state = { status: 'pausing', pause, verified };
+        rejected?.disconnect();
+        void this.#owner.refreshCredentials().then(() => pause.abort());
+        await sleep(this.#dialer.timeoutMs, pause.signal);
+        return this.#connect(false);
+    }
+
+    /** @param mayHaveOldCredentials false after a failed attempt, because each failure starts a lookup */
+    async #connect(mayHaveOldCredentials = this.#health !== 'unreachable'): Promise<Connection> {
         const state = this.#state;
         if (state.status !== 'pausing') throw NODE_CLOSED;
         let client: NodeClient | undefined;
@@ -214,6 +236,9 @@ export class ClusterNode implements Primary {
             return connection;
         } catch (error) {
             if (this.#state.status === 'closed') throw NODE_CLOSED;
+            if (mayHaveOldCredentials && client === this.client && isAccessDenied(error)) {
+                return this.#connectWithCurrentCredentials(state.verified);
+            }
             // If the socket has closed, its listener has already reported the cause.
             if (client === this.client) this.#lose(error, false);
             if (client?.status !== 'end') client?.disconnect();
