@@ -128,5 +128,5 @@ function settingsWith(client: IoredisClient, { parameters, settings }: Configura
     if (settings.isDatabaseConfigured && settings.db_num !== db_num) {
         throw badOption('options.db_num', 'contradicts the database of the ioredis client. Remove the option.');
     }
-    return { ...settings, key_prefix, db_num, topology: topologyOf(client) };
+    return { ...settings, key_prefix, db_num, topology: topologyOf(client), hasApplicationClient: true };
 }

@@ -194,4 +194,25 @@ suite('Credentials that expire', () => {
             assert.match(message, /WRONGPASS.*see credential\.username/);
         });
     });
+
+    suite("an error names the setting of the application's client", () => {
+        for (const [mistake, options, hint] of [
+            ['password', () => ({ port: primary.port, password: 'wrong' }), 'username and password of your'],
+            ['Sentinel password', () => ({ ...viaSentinel(), sentinelPassword: 'wrong' }), 'sentinelPassword of your'],
+            ['database', () => ({ port: primary.port, db: 99 }), 'db of your'],
+            ['topology', () => ({ port: cluster.servers[0]?.port }), 'whether your'],
+        ] as const) {
+            test(`for a wrong ${mistake}`, async () => {
+                assert.include((await assertRejects(openWithClient(options()))).message, `${hint} ioredis client`);
+            });
+        }
+
+        test('for a token that has expired since the lock opened', async () => {
+            const lock = await openWithClusterClient();
+            await expireToken();
+            const { message } = await assertRejects(lock.list(null, '*'), 'CONNECTION_FAILED');
+            assert.match(message, /WRONGPASS.*password of your ioredis client/);
+            assert.notInclude(message, login.password);
+        });
+    });
 });
