@@ -26,8 +26,11 @@ const NOT_A_MEMBER = 'the node at this address does not belong to our Cluster';
 /** The error of a request that was never sent, because its node was closed first. Another node can get the request. */
 export const NODE_CLOSED = connectionClosedError();
 
-/** The longest pause after a failed connection attempt. It is short, because requests wait for the next attempt. */
+/** The longest pause after failing to reach a node. It is short, because requests wait for the next attempt. */
 const MAX_RECONNECT_DELAY_MS = 300;
+
+/** The pause after a node has denied access. Unlike a network fault, a wrong password rarely ends within a moment. */
+const DENIED_RECONNECT_DELAY_MS = 500;
 
 /** The least time between two checks of a node's state, however many requests the node refuses. */
 const MIN_CHECK_INTERVAL_MS = 1000;
@@ -264,7 +267,8 @@ export class ClusterNode implements Primary {
     #lose(cause: unknown, wasIdle: boolean): void {
         if (this.#state.status !== 'connected') {
             this.#health = 'unreachable';
-            this.#nextAttemptAt = monotonicNow() + this.#backoff.nextDelay();
+            const delay = isAccessDenied(cause) ? DENIED_RECONNECT_DELAY_MS : this.#backoff.nextDelay();
+            this.#nextAttemptAt = monotonicNow() + delay;
         } else if (!wasIdle) {
             this.#health = 'interrupted';
         }
