@@ -68,7 +68,7 @@ async function probeWait(connection: RedisConnection, settings: Settings, isLast
         // of the outage.
         await probeScripts(connection, settings);
         if (!isLastAttempt) return probeWait(connection, settings, true);
-        const isRejection = isLockError(error, 'SERVER_REFUSED') || isUnexplainedDisconnect(error as Error);
+        const isRejection = isLockError(error, 'SERVER_REFUSED') || isUnexplainedDisconnect(error);
         throw isRejection ? missingCommandError('options.replicas', 'WAIT', error) : error;
     }
 }
