@@ -32,9 +32,8 @@ function setMaxMemory({ client }: RedisServer, bytes: number): Promise<unknown> 
 
 suite('checkHealth', () => {
     test('follows the life cycle of the component', async () => {
+        await assertRejects(createLock({}).checkHealth(null), 'NOT_OPENED');
         const lock = createLock({}, new MemoryStore());
-        await assertRejects(lock.checkHealth(null), 'NOT_OPENED');
-        await lock.open(null);
         await lock.checkHealth(null);
         await assertRejects(lock.checkHealth(7 as never), 'BAD_ARGUMENT');
         await lock.close(null);
