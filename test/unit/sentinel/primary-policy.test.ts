@@ -97,8 +97,25 @@ const CHOICES: Row<string | undefined>[] = [
         [reachedAt('c', learned('x', 'yz', 'other'))],
         CONNECTED_BEFORE,
     ],
+    [
+        'our seeds have just been reset, and another leads to a stranger',
+        'ours',
+        [seed('a', '', 'ours', 2), seed('b', '', 'ours', 2), seed('x', 'yz', 'other', 7)],
+        CONNECTED_BEFORE,
+    ],
+    [
+        'the member that knows of a failover has just been reset',
+        'new',
+        [seed('a', 'BC', 'old'), seed('b', '', 'new', 1)],
+    ],
+    [
+        'two members have restarted with the last primary, which was replaced',
+        'new',
+        [seed('a', '', 'ours'), seed('b', '', 'ours'), seed('c', 'AB', 'new', 3)],
+        CONNECTED_BEFORE,
+    ],
     ['the seed is gone', 'new', [learned('b', 'Ac', 'new', 3)], CONNECTED_BEFORE],
-    ['the seed is gone, and the last member was reset', 'ours', [learned('b', '', 'ours', 2)], CONNECTED_BEFORE],
+    ['the seed is gone, and the last member was reset', 'new', [learned('b', '', 'new', 3)], CONNECTED_BEFORE],
     [
         'the seed was recreated without peers',
         'ours',

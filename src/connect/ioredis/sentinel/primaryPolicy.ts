@@ -130,13 +130,24 @@ export function isSameLocation(one: Location, other: Location | undefined): bool
  * of different groups are not comparable, so the larger group breaks a tie.
  */
 function vote(known: Knowledge): Location[] {
-    const ballots = votersOf(known).flatMap((voter) => {
-        const group = known.reports.filter(
-            (other) => other === voter || (hasPeers(other) && isSameGroup(voter, other)),
-        );
+    const reports = known.reports.map((report) => withFormerPeers(report, known.witnesses));
+    const ballots = votersOf({ ...known, reports }).flatMap((voter) => {
+        // A member without peers counts only if it knows of a later failover.
+        const counts = (member: Report): boolean => hasPeers(member) || epochOf(member) > epochOf(voter);
+        const group = reports.filter((other) => other === voter || (counts(other) && isSameGroup(voter, other)));
         return primariesOf(group).map((primary) => ({ ...voter, primary, groupSize: countSentinels(group) }));
     });
     return distinctPrimaries(highest(mostNamed(ballots), ({ groupSize }) => groupSize));
+}
+
+/**
+ * After SENTINEL RESET, a Sentinel has no peers for a few seconds. If it belongs to our group and still names our
+ * primary, it must not lose its vote to a stranger in that time.
+ */
+function withFormerPeers(report: Report, witnesses: readonly Report[]): Report {
+    if (hasPeers(report)) return report;
+    const witness = naming(report.primary, witnesses).find((other) => hasPeers(other) && isSameGroup(report, other));
+    return { ...report, peers: witness?.peers ?? [] };
 }
 
 /**
