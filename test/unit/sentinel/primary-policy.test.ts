@@ -245,6 +245,12 @@ suite('The choice of a Sentinel-managed primary', () => {
         assert.isFalse(mustLeave(known, at('ours'), true, at('old')));
     });
 
+    test('stays with a working primary if its epoch was set back, and a stale member now has the highest', () => {
+        const reports = [seed('a', 'b', 'ours'), seed('b', 'a', 'ours'), seed('c', 'AB', 'old', 1)];
+        const witnesses = updateWitnesses(knowing(reports, CONNECTED_BEFORE), at('ours'));
+        assert.isFalse(mustLeave(knowing(reports, { witnesses }), at('ours'), true));
+    });
+
     test('gives up a connection attempt as soon as another server wins the vote', () => {
         assert.isTrue(mustLeave(knowing([seed('x', '', 'new')], CONNECTED_BEFORE), at('ours'), false));
     });

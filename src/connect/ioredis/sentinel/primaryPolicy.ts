@@ -101,9 +101,16 @@ export function isConclusive(known: Knowledge): boolean {
  * Returns the reports by which the client will recognize the group of its primary. They are the current reports that
  * name the primary, because the ids and addresses of the Sentinels change over time. Earlier witnesses remain while the
  * current reports describe no group, as during a restart of the Sentinels.
+ *
+ * A witness keeps the highest epoch at which its group has named the primary. SENTINEL REMOVE and MONITOR set the epoch
+ * back to 0, and a stale Sentinel would then seem to know of a later failover.
  */
 export function updateWitnesses({ reports, witnesses }: Knowledge, primary: Location | undefined): Report[] {
-    const [earlier, current] = [naming(primary, witnesses), naming(primary, reports)];
+    const earlier = naming(primary, witnesses);
+    const current = naming(primary, reports).map((report) => {
+        const group = earlier.filter((witness) => isSameGroup(report, witness));
+        return report.epoch === undefined ? report : { ...report, epoch: highestEpoch([report, ...group]) };
+    });
     if (current.length === 0) return earlier;
     return current.some(hasPeers) ? current : [...earlier.filter(hasPeers), ...current];
 }
