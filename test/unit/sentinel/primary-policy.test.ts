@@ -199,6 +199,7 @@ const DEPARTURES: Row<boolean>[] = [
 
 const WAITS: Row<boolean>[] = [
     ['two of three seeds agree', false, [seed('a', 'bC', 'ours'), seed('b', 'aC', 'ours')], { pendingSeeds: 1 }],
+    ['a slow seed could tie the vote', true, [seed('x', 'yz', 'other')], { pendingSeeds: 1, failedSeeds: 1 }],
     ['one of three seeds has ever been heard', true, [seed('x', 'yz', 'other')], { pendingSeeds: 2 }],
     ['the Sentinel that has answered is cut off', true, [seed('a', 'BC', 'old')]],
 ];

@@ -89,12 +89,12 @@ export function mustLeave(known: Knowledge, server: Location, isWorking: boolean
 /**
  * Whether the client may connect without waiting for slow Sentinels. It must wait if the Sentinels that name the primary
  * reach none of their peers, because they may have missed a failover. It must also wait if the seeds that it has never
- * heard could outvote them.
+ * heard could match their votes.
  */
 export function isConclusive(known: Knowledge): boolean {
     const supporters = naming(choosePrimary(known), known.reports);
     const isInformed = supporters.some(({ peers }) => peers.some(({ isConnected }) => isConnected));
-    return isInformed && supporters.filter(({ isSeed }) => isSeed).length >= known.pendingSeeds;
+    return isInformed && supporters.filter(({ isSeed }) => isSeed).length > known.pendingSeeds;
 }
 
 /**
