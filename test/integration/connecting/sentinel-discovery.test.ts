@@ -233,6 +233,13 @@ suite('Finding the primary through Sentinels', () => {
         });
     }
 
+    test('open fails transiently if one Sentinel denies access while another is down', async () => {
+        const settings = { ...seededBy(sentinel, { host: sentinel.host, port: 1 }), ...APP_USER };
+        const error = await assertRejects(openLock(settings), 'CONNECTION_FAILED');
+        assert.isTrue(isTransientError(error));
+        assert.match(error.message, /ECONNREFUSED.*another Sentinel has denied access/);
+    });
+
     test('starts no second lookup of a name while the first one hangs', async () => {
         const { lookup } = dns;
         const callbacks: ((error: Error) => void)[] = [];
