@@ -169,6 +169,25 @@ suite('The checker of the chaos runs', () => {
         assert.include(check(deadlock(20_000)), 'No holder of account');
     });
 
+    test('does about twice the work for a history that is twice as long', () => {
+        const countReads = (length: number): number => {
+            let reads = 0;
+            const counted = <T extends object>(item: T): T =>
+                new Proxy(item, {
+                    get(target, name): unknown {
+                        reads += 1;
+                        return Reflect.get(target, name);
+                    },
+                });
+            const times = Array.from({ length }, (_, index) => 300 * index);
+            const operations = times.map((time) => counted(grant(['a', 'b'], time, time + 200, time + 210)));
+            const stalls = times.map((time) => counted({ startedAt: time, endedAt: time + 85 }));
+            assert.isEmpty(check(operations, [], { stalls }));
+            return reads;
+        };
+        assert.isBelow(countReads(400) / countReads(200), 2.2);
+    });
+
     test('tolerates a lost lease only within one TTL of a fault', () => {
         const lost = [{ ...grant(['a'], 0, 1, 10_000), outcome: 'lost' as const }];
         assert.include(check(lost, [fault(0, 1000)]), 'A lease was lost');
