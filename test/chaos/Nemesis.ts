@@ -3,12 +3,12 @@ import { clock } from '../support/clock';
 import type { Random } from '../support/Random';
 import { filterNodes, isHealthy, waitForRecovery } from './Deployment';
 import type { Fault, FaultContext } from './faults';
-import type { Period } from './periods';
+import type { Incident } from './history';
 import type { RedisNode } from './RedisNode';
 import type { Worker } from './Worker';
 
 /** An injected fault. */
-export interface FaultRecord extends Period {
+export interface FaultRecord extends Incident {
     readonly fault: Fault;
 }
 
@@ -43,7 +43,6 @@ export class Nemesis {
      * even a short run has it, and the quiet period after it.
      */
     async runSequentially(durationMs: number): Promise<FaultRecord[]> {
-        const { deployment } = this.#environment;
         const records: FaultRecord[] = [];
         let remaining: readonly Fault[] = [];
         for (const endsAt = clock() + durationMs; clock() < endsAt;) {
@@ -51,12 +50,7 @@ export class Nemesis {
             if (remaining.length === 0) remaining = this.#faults;
             const fault = remaining.find(({ needsNamespaces }) => needsNamespaces) ?? this.#random.pick(remaining);
             remaining = remaining.filter((other) => other !== fault);
-            const primaries = await filterNodes(deployment.nodes, (node) => node.isPrimary());
-            const context = this.#createContext(fault.target === 'primary' ? primaries : deployment.nodes);
-            const startedAt = clock();
-            await fault.inject(context);
-            await waitForRecovery(deployment);
-            records.push({ fault, startedAt, endedAt: clock() });
+            records.push(await this.#injectAndRecover(fault));
             await sleep(fault.quietMs ?? 0);
         }
         return records;
@@ -72,14 +66,14 @@ export class Nemesis {
             context: FaultContext,
             target: RedisNode | Worker,
         ): Promise<FaultRecord> => {
-            const startedAt = clock();
+            const record = beginRecord(fault, context);
             busyTargets.add(target);
             await fault.inject(context).catch((error: unknown) => {
                 // A failover is refused while another one is in progress, or when no replica is available.
                 if (!fault.needsReplicas) throw error;
             });
             busyTargets.delete(target);
-            return { fault, startedAt, endedAt: clock() };
+            return { ...record, endedAt: clock() };
         };
         for (const endsAt = clock() + durationMs; clock() < endsAt;) {
             const fault = this.#random.pick(faults);
@@ -89,6 +83,16 @@ export class Nemesis {
             await sleep(this.#random.next() * MAX_FAULT_INTERVAL_MS);
         }
         return Promise.all(records);
+    }
+
+    async #injectAndRecover(fault: Fault): Promise<FaultRecord> {
+        const { deployment } = this.#environment;
+        const primaries = await filterNodes(deployment.nodes, (node) => node.isPrimary());
+        const context = this.#createContext(fault.target === 'primary' ? primaries : deployment.nodes);
+        const record = beginRecord(fault, context);
+        await fault.inject(context);
+        await waitForRecovery(deployment);
+        return { ...record, endedAt: clock() };
     }
 
     async #waitUntilStable(): Promise<void> {
@@ -113,4 +117,8 @@ export class Nemesis {
             lagMs,
         };
     }
+}
+
+function beginRecord(fault: Fault, { worker }: FaultContext): Omit<FaultRecord, 'endedAt'> {
+    return { fault, startedAt: clock(), pid: fault.target === 'worker' ? worker.pid : undefined };
 }

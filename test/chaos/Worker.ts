@@ -27,6 +27,10 @@ export class Worker {
         return this.#config.address;
     }
 
+    get pid(): number | undefined {
+        return this.#process.pid;
+    }
+
     /** Must be called in the same tick as the constructor. */
     async waitUntilOpen(): Promise<void> {
         await Promise.race([once(this.#process, 'message'), this.#waitForExit()]);

@@ -11,18 +11,19 @@ const HEALTH_CHECK_INTERVAL_MS = 200;
 /**
  * Records the stalls of this process until the signal aborts.
  *
- * @param probe a request to another process, whose stalls are then recorded too
+ * @param probe a request to another process, whose stalls are then recorded too. These can affect every worker.
  */
 export async function recordStalls(
     history: HistoryWriter,
     signal: AbortSignal,
     probe?: () => Promise<unknown>,
 ): Promise<void> {
+    const pid = probe === undefined ? process.pid : undefined;
     for (let since = clock(); !signal.aborted;) {
         await sleep(STALL_CHECK_INTERVAL_MS);
         await probe?.().catch(() => undefined);
         const now = clock();
-        if (now - since > ROUND_MS) history.record({ type: 'stall', since }, now);
+        if (now - since > ROUND_MS) history.record({ type: 'stall', since, pid }, now);
         since = now;
     }
 }

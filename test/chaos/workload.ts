@@ -121,7 +121,9 @@ class Workload {
         return this.#withLock(null, keys, options, async (lease, record) => {
             await this.#hold(lease, record, random.next() * maxHoldMs);
             if (!random.chance(0.1)) return undefined;
-            const inner = await this.#reenter(lease, options);
+            const ttl = this.#pickTtl();
+            record({ type: 'ttl', ttlMs: ttl });
+            const inner = await this.#reenter(lease, { ...options, ttl });
             if (inner === undefined) return undefined;
             await lease.release();
             await this.#hold(inner, record, (random.next() * maxHoldMs) / 2);
@@ -135,9 +137,12 @@ class Workload {
     }
 
     /** Returns undefined if the lease has been lost, or could not be extended. */
-    async #reenter(lease: Lease, { autoRenew, mode, permits, weight }: AcquireOptions): Promise<Lease | undefined> {
+    async #reenter(
+        lease: Lease,
+        { autoRenew, mode, permits, ttl, weight }: AcquireOptions,
+    ): Promise<Lease | undefined> {
         try {
-            const options = { autoRenew, mode, permits, weight, ttl: this.#pickTtl(), timeout: 0 };
+            const options = { autoRenew, mode, permits, weight, ttl, timeout: 0 };
             return await this.#recordOutage(() => this.#lock.acquire(lease, lease.keys, options));
         } catch (error) {
             if (codeOf(error) === 'LOCK_LOST' ? lease.isHeld() : !OUTAGE_CODES.has(codeOf(error))) throw error;
@@ -204,6 +209,7 @@ class Workload {
         const record = this.#begin({ keys, isExclusive, semaphore, minHoldTime });
         const lease = await this.#acquire(context, keys, options, record);
         if (lease === undefined) return;
+        if (options.ttl !== undefined) record({ type: 'ttl', ttlMs: options.ttl });
         try {
             await this.#release((await section(lease, record)) ?? lease, record, autoRenew);
         } catch (error) {
@@ -241,7 +247,7 @@ class Workload {
         try {
             return await call();
         } catch (error) {
-            if (OUTAGE_CODES.has(codeOf(error))) this.#history.record({ type: 'outage', since });
+            if (OUTAGE_CODES.has(codeOf(error))) this.#history.record({ type: 'outage', since, pid: process.pid });
             throw error;
         }
     }

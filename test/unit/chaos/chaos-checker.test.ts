@@ -20,6 +20,11 @@ function grant(keys: string[], requestedAt: number, from: number, until: number,
     return call(keys, requestedAt, until, { hold, minHoldTime, outcome: 'release' });
 }
 
+/** A lease of worker 1 that is lost after 10 s. */
+function lostLease(ttlMs = TTL_MS): Operation[] {
+    return [{ ...grant(['a'], 0, 1, 10_000), outcome: 'lost', ttlMs }];
+}
+
 function fault(startedAt: number, endedAt: number, effects: Partial<CheckedFault> = {}): CheckedFault {
     return { startedAt, endedAt, canStrandLocks: false, ...effects };
 }
@@ -188,10 +193,44 @@ suite('The checker of the chaos runs', () => {
         assert.isBelow(countReads(400) / countReads(200), 2.2);
     });
 
-    test('tolerates a lost lease only within one TTL of a fault', () => {
-        const lost = [{ ...grant(['a'], 0, 1, 10_000), outcome: 'lost' as const }];
-        assert.include(check(lost, [fault(0, 1000)]), 'A lease was lost');
-        assert.isEmpty(check(lost, [fault(3000, 4000)]));
+    test('tolerates a lost lease only after a recent outage that is too long for its TTL', () => {
+        const outage = fault(7000, 10_000);
+        assert.isEmpty(check(lostLease(), [outage]));
+        assert.isEmpty(check(lostLease(), [], { stalls: [outage] }));
+        assert.isEmpty(check(lostLease(), [], { unhealthy: [outage] }));
+        assert.include(check(lostLease(), [fault(1000, 4000)]), 'A lease was lost');
+        assert.include(check(lostLease(), [fault(9200, 10_000)]), 'A lease was lost');
+        assert.isEmpty(check(lostLease(1000), [fault(9200, 10_000)]));
+    });
+
+    test('counts several outages of a lease as one, each until the client can have reconnected', () => {
+        assert.isEmpty(check(lostLease(), [fault(7000, 7600), fault(8500, 9100)]));
+    });
+
+    test('lets no brief stall or reset excuse a lost lease', () => {
+        const stalls = [{ startedAt: 9000, endedAt: 9085 }];
+        assert.include(check(lostLease(1000), [fault(9000, 9010)], { stalls }), 'A lease was lost');
+    });
+
+    test('lets nothing that happens to another worker excuse a lost lease or an outage', () => {
+        const judge = (pid: number): string => {
+            const pause = fault(7000, 10_000, { pid });
+            return check(lostLease(), [pause], { stalls: [pause], outages: [{ ...pause, pid: 1 }] });
+        };
+        assert.isEmpty(judge(1));
+        assert.match(judge(2), /A lease was lost.*\nA call reported an outage/);
+    });
+
+    test('tolerates a lost lease if its servers may have lost its lock', () => {
+        const history = { operations: lostLease() };
+        const failover = after([9000, B, 'promoted']);
+        assert.include(report(history, failover).violations.join(), 'A lease was lost');
+        assert.isEmpty(report(history, { ...failover, isProtected: false }).violations);
+    });
+
+    test('lets no brief stall excuse an error that reports an outage', () => {
+        const stalls = [{ startedAt: 0, endedAt: 85 }];
+        assert.include(check([call(['a'], 0, 100)], [], { stalls, outages: stalls }), 'A call reported an outage');
     });
 
     test('tolerates an error that reports an outage only if a fault has disrupted the call', () => {
