@@ -56,6 +56,35 @@ suite('MemoryStore', () => {
         assert.isTrue(await isLocked(plain, 'key'));
     });
 
+    test('lists the holders in the order in which they got their leases', async () => {
+        const lock = await openLock({}, store);
+        const read = (owner: string): Promise<Lease> => lock.acquire(null, 'key', { mode: 'shared', owner });
+        const writer = await lock.acquire(null, 'key');
+        const waiting = read('waiter');
+        await waitForWaiters(lock, 'key', 1);
+        // The release reserves the lock for the waiter, but the newcomer gets its lease before the waiter has woken up.
+        const [, newcomer, waiter] = await Promise.all([writer.release(), read('newcomer'), waiting]);
+        assert.isBelow(newcomer.fencingToken, waiter.fencingToken);
+        await newcomer.renew();
+        const { holders } = await lock.inspect(null, 'key');
+        assert.deepEqual(
+            holders.map((holder) => !holder.foreign && holder.owner),
+            ['newcomer', 'waiter'],
+        );
+    });
+
+    test('keeps the waiters of the other clients when a client closes', async () => {
+        const [staying, leaving] = [await openLock({}, store), await openLock({}, store)];
+        const lease = await staying.acquire(null, 'key');
+        const waiting = staying.acquire(null, 'key');
+        await waitForWaiters(staying, 'key', 1);
+        assert.isNull(await leaving.tryAcquire(null, 'key'));
+        await leaving.close(null);
+        assert.propertyVal(await staying.inspect(null, 'key'), 'waiters', 1);
+        await lease.release();
+        assert.isTrue((await waiting).isHeld());
+    });
+
     suite('loseLock', () => {
         test('aborts every holder at once, renewed or not', async () => {
             const lock = await openLock({ 'options.key_prefix': 'app:' }, store);
