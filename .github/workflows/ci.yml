@@ -122,6 +122,10 @@ jobs:
     chaos:
         runs-on: ubuntu-latest
         timeout-minutes: 30
+        strategy:
+            fail-fast: false
+            matrix:
+                schedule: [sequential, survivable]
         steps:
             - uses: actions/checkout@v5
             - uses: actions/setup-node@v5
@@ -133,4 +137,4 @@ jobs:
             - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
             - run: npm ci
             # A minute of faults on each topology. The report includes the seed.
-            - run: npm run chaos -- --minutes 1
+            - run: npm run chaos -- --schedule ${{ matrix.schedule }} --minutes 1

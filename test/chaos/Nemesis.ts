@@ -15,8 +15,15 @@ export interface FaultRecord extends Incident {
 type Environment = Pick<FaultContext, 'deployment' | 'network' | 'ttlMs'>;
 
 /** Fault durations are distributed log-uniformly between these bounds. */
-const MIN_FAULT_MS = 30;
-const MAX_FAULT_MS = 5000;
+interface Durations {
+    readonly minMs: number;
+    readonly maxMs: number;
+}
+
+const DURATIONS: Durations = { minMs: 30, maxMs: 5000 };
+const SURVIVABLE_DURATIONS: Durations = { minMs: 750, maxMs: 3000 };
+/** Two outages count as one unless a renewal succeeds between them. A reconnect and a retry take up to 1 s each. */
+const TIME_TO_RENEW_MS = 2500;
 /** The longest interval between the starts of two concurrent faults. */
 const MAX_FAULT_INTERVAL_MS = 2000;
 /** With `options.replicas`, the shorter lags slow grants down, and the longest makes them fail. */
@@ -46,11 +53,38 @@ export class Nemesis {
         const records: FaultRecord[] = [];
         let remaining: readonly Fault[] = [];
         for (const endsAt = clock() + durationMs; clock() < endsAt;) {
-            await this.#waitUntilStable();
+            await this.#waitUntilStable(this.#environment.ttlMs);
             if (remaining.length === 0) remaining = this.#faults;
             const fault = remaining.find(({ needsNamespaces }) => needsNamespaces) ?? this.#random.pick(remaining);
             remaining = remaining.filter((other) => other !== fault);
-            records.push(await this.#injectAndRecover(fault));
+            records.push(await this.#injectAndRecover(fault, DURATIONS));
+            await sleep(fault.quietMs ?? 0);
+        }
+        return records;
+    }
+
+    /**
+     * Injects one brief fault at a time, and lets the clients renew their leases in between. Each round has every kind
+     * of fault once, and the first round is always completed.
+     */
+    async runSurvivably(durationMs: number): Promise<FaultRecord[]> {
+        const { deployment, ttlMs } = this.#environment;
+        const records: FaultRecord[] = [];
+        let remaining: readonly Fault[] = [];
+        // A fault in which a server can lose its state or its role is covered by the failover guarantee only if the
+        // replicas have been in sync for one TTL. The other faults fill that time.
+        const canFailOver = (fault: Fault): boolean => deployment.replication !== undefined && !fault.strandsNoLocks;
+        let mayFailOverAt = clock();
+        for (const endsAt = clock() + durationMs; clock() < endsAt || records.length < this.#faults.length;) {
+            await this.#waitUntilStable(TIME_TO_RENEW_MS);
+            if (remaining.length === 0) remaining = this.#faults;
+            const isFailoverDue = clock() >= mayFailOverAt;
+            const preferred = remaining.filter((fault) => canFailOver(fault) === isFailoverDue);
+            if (preferred.length === 0 && !isFailoverDue) continue;
+            const fault = this.#random.pick(preferred.length > 0 ? preferred : remaining);
+            remaining = remaining.filter((other) => other !== fault);
+            records.push(await this.#injectAndRecover(fault, SURVIVABLE_DURATIONS));
+            if (canFailOver(fault)) mayFailOverAt = clock() + ttlMs;
             await sleep(fault.quietMs ?? 0);
         }
         return records;
@@ -77,7 +111,7 @@ export class Nemesis {
         };
         for (const endsAt = clock() + durationMs; clock() < endsAt;) {
             const fault = this.#random.pick(faults);
-            const context = this.#createContext(this.#environment.deployment.nodes);
+            const context = this.#createContext(this.#environment.deployment.nodes, DURATIONS);
             const target = fault.target === 'worker' ? context.worker : context.node;
             if (!busyTargets.has(target)) records.push(inject(fault, context, target));
             await sleep(this.#random.next() * MAX_FAULT_INTERVAL_MS);
@@ -85,19 +119,19 @@ export class Nemesis {
         return Promise.all(records);
     }
 
-    async #injectAndRecover(fault: Fault): Promise<FaultRecord> {
+    async #injectAndRecover(fault: Fault, durations: Durations): Promise<FaultRecord> {
         const { deployment } = this.#environment;
         const primaries = await filterNodes(deployment.nodes, (node) => node.isPrimary());
-        const context = this.#createContext(fault.target === 'primary' ? primaries : deployment.nodes);
+        const context = this.#createContext(fault.target === 'primary' ? primaries : deployment.nodes, durations);
         const record = beginRecord(fault, context);
         await fault.inject(context);
         await waitForRecovery(deployment);
         return { ...record, endedAt: clock() };
     }
 
-    async #waitUntilStable(): Promise<void> {
-        const { deployment, ttlMs } = this.#environment;
-        for (let healthySince = clock(); clock() - healthySince < ttlMs;) {
+    async #waitUntilStable(durationMs: number): Promise<void> {
+        const { deployment } = this.#environment;
+        for (let healthySince = clock(); clock() - healthySince < durationMs;) {
             await sleep(HEALTH_CHECK_INTERVAL_MS);
             if (await isHealthy(deployment)) continue;
             await waitForRecovery(deployment);
@@ -105,9 +139,9 @@ export class Nemesis {
         }
     }
 
-    #createContext(nodes: readonly RedisNode[]): FaultContext {
+    #createContext(nodes: readonly RedisNode[], { maxMs, minMs }: Durations): FaultContext {
         const random = this.#random;
-        const durationMs = MIN_FAULT_MS * (MAX_FAULT_MS / MIN_FAULT_MS) ** random.next();
+        const durationMs = minMs * (maxMs / minMs) ** random.next();
         const lagMs = random.pick(REPLICATION_LAGS_MS);
         return {
             ...this.#environment,

@@ -39,6 +39,11 @@ export class Network {
         }
     }
 
+    /** At each proxy, resets the connection of the next request that contains this text, and so loses the reply. */
+    resetOnReplyTo(text: string): void {
+        for (const proxy of this.#proxies) proxy.resetOnReplyTo(text);
+    }
+
     /** Ends all partitions and delays. */
     heal(): void {
         for (const proxy of this.#proxies) proxy.heal();

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { ACQUIRE, RELEASE, RENEW, TRANSFER } from '../../src/store/redis/scripts';
 import { waitFor } from '../support/waitFor';
 import { filterNodes } from './Deployment';
 import type { Deployment } from './Deployment';
@@ -10,7 +11,7 @@ import type { Worker } from './Worker';
 export interface FaultContext {
     readonly deployment: Deployment;
     readonly network: Network;
-    /** The affected server. Under a sequential schedule, a fault that targets a primary always gets one. */
+    /** The affected server. Unless faults are concurrent, a fault that targets a primary always gets one. */
     readonly node: RedisNode;
     readonly worker: Worker;
     /** A random duration, for the faults that have none of their own. */
@@ -32,8 +33,10 @@ export interface Fault {
     readonly needsNamespaces?: true;
     /** Every client and server keeps its state, and can therefore release what it has. So no key has to expire. */
     readonly strandsNoLocks?: true;
-    /** Under a sequential schedule, no other fault follows for this long, because it would explain a late effect. */
+    /** Unless faults are concurrent, no other fault follows for this long, because it would explain a late effect. */
     readonly quietMs?: number;
+    /** If the fault is brief, it costs no lease and no job. See {@link SURVIVABLE_FAULTS}. */
+    readonly isSurvivable?: true;
     /** Injects the fault, and resolves once its cause has been removed. */
     inject(context: FaultContext): Promise<unknown>;
 }
@@ -47,6 +50,9 @@ const FAILOVER_TIMEOUT_MS = 60_000;
  */
 const PACKET_LOSS_MS = 7000;
 const QUIET_AFTER_PACKET_LOSS_MS = 9000;
+/** The client resends a refused request until `command_timeout`. The refusals must outlast that for a renewal to fail. */
+const REFUSED_WRITES_MS = 4000;
+const LOST_REPLY_INTERVAL_MS = 500;
 
 export const FAULTS: readonly Fault[] = [
     {
@@ -55,26 +61,41 @@ export const FAULTS: readonly Fault[] = [
         needsNamespaces: true,
         strandsNoLocks: true,
         quietMs: QUIET_AFTER_PACKET_LOSS_MS,
-        inject: losePackets,
+        inject: ({ worker }) => losePackets(worker, PACKET_LOSS_MS),
     },
     {
         name: 'worker pause',
+        isSurvivable: true,
         target: 'worker',
         strandsNoLocks: true,
         inject: ({ durationMs, worker }) => pause(worker, durationMs),
     },
     { name: 'worker crash', target: 'worker', inject: crashWorker },
-    { name: 'worker partition', target: 'worker', usesNetwork: true, strandsNoLocks: true, inject: partitionWorker },
-    { name: 'server pause', target: 'server', inject: ({ durationMs, node }) => pause(node.server, durationMs) },
-    { name: 'server crash', target: 'server', inject: crashServer },
+    {
+        name: 'worker partition',
+        isSurvivable: true,
+        target: 'worker',
+        usesNetwork: true,
+        strandsNoLocks: true,
+        inject: partitionWorker,
+    },
+    {
+        name: 'server pause',
+        isSurvivable: true,
+        target: 'server',
+        inject: ({ durationMs, node }) => pause(node.server, durationMs),
+    },
+    { name: 'server crash', isSurvivable: true, target: 'server', inject: crashServer },
     {
         name: 'connection reset',
+        isSurvivable: true,
         target: 'server',
         strandsNoLocks: true,
         inject: ({ node }) => node.dropConnections('normal'),
     },
     {
         name: 'subscription reset',
+        isSurvivable: true,
         target: 'server',
         strandsNoLocks: true,
         inject: ({ node }) => node.dropConnections('pubsub'),
@@ -87,7 +108,7 @@ export const FAULTS: readonly Fault[] = [
         inject: (context) =>
             Promise.all([partitionWorker({ ...context, durationMs: context.ttlMs }), restartEmpty(context)]),
     },
-    { name: 'planned failover', target: 'primary', needsReplicas: true, inject: switchOver },
+    { name: 'planned failover', isSurvivable: true, target: 'primary', needsReplicas: true, inject: switchOver },
     {
         name: 'planned failover, lagging',
         target: 'primary',
@@ -99,15 +120,60 @@ export const FAULTS: readonly Fault[] = [
     { name: 'split brain', target: 'primary', needsReplicas: true, usesNetwork: true, inject: splitBrain },
 ];
 
+/** A lease with this TTL survives an outage of nearly 10 s: enough for a brief fault, a failover and a reconnect. */
+export const SURVIVABLE_TTL_MS = 15_000;
+
+/**
+ * The faults that every lease and every job must survive, according to docs/guarantees.md. They lose no data, given the
+ * AOF and `options.replicas`, and they end well within two thirds of the TTL. The other faults do not qualify: an empty
+ * restart loses the locks of jobs, and a split brain or a lagging or missing replica can block renewals for too long.
+ */
+export const SURVIVABLE_FAULTS: readonly Fault[] = [
+    {
+        name: 'refused writes',
+        target: 'primary',
+        strandsNoLocks: true,
+        // A reconnect renews all leases. It would save a lease whose failed renewal the client has not retried.
+        quietMs: (2 / 3) * SURVIVABLE_TTL_MS,
+        inject: refuseWrites,
+    },
+    { name: 'lost replies', target: 'server', usesNetwork: true, strandsNoLocks: true, inject: loseReplies },
+    {
+        name: 'brief packet loss',
+        target: 'worker',
+        needsNamespaces: true,
+        strandsNoLocks: true,
+        inject: ({ durationMs, worker }) => losePackets(worker, durationMs),
+    },
+    ...FAULTS.filter(({ isSurvivable }) => isSurvivable),
+];
+
+/** Requests fail although their connections stay open. All servers refuse, because Redlock would outvote one. */
+async function refuseWrites({ deployment: { nodes } }: FaultContext): Promise<void> {
+    const requireReplicas = (count: number): Promise<unknown> =>
+        Promise.all(nodes.map(({ server }) => server.client.config('SET', 'min-replicas-to-write', count)));
+    await requireReplicas(nodes.length);
+    await sleep(REFUSED_WRITES_MS);
+    await requireReplicas(0);
+}
+
+/** Makes clients resend scripts that have already run. A reset at a random moment rarely hits the rarer scripts. */
+async function loseReplies({ network }: FaultContext): Promise<void> {
+    for (const { sha } of [TRANSFER, RENEW, RELEASE, ACQUIRE]) {
+        network.resetOnReplyTo(sha);
+        await sleep(LOST_REPLY_INTERVAL_MS);
+    }
+}
+
 async function pause(process: { pause(): void; resume(): void }, durationMs: number): Promise<void> {
     process.pause();
     await sleep(durationMs);
     process.resume();
 }
 
-async function losePackets({ worker }: FaultContext): Promise<void> {
+async function losePackets(worker: Worker, durationMs: number): Promise<void> {
     worker.namespace?.dropPackets();
-    await sleep(PACKET_LOSS_MS);
+    await sleep(durationMs);
     worker.namespace?.deliverPackets();
 }
 

@@ -7,16 +7,22 @@
  *
  *   --topology    standalone, replicated, sentinel, cluster or redlock. By default, each of them in turn.
  *   --protection  on (default) sets options.grace_period and options.replicas; off sets both to 0.
- *   --schedule    sequential (default) injects one fault at a time into a healthy deployment; concurrent overlaps them.
+ *   --schedule    sequential (default) injects one fault at a time into a healthy deployment; concurrent overlaps them;
+ *                 survivable injects only brief faults, which every lease and every job must survive.
  *   --minutes     the duration for each topology (default 2)
  *   --ttl         the longest TTL, and the grace period, in milliseconds (default 4000)
  *   --fault       injects only the fault with this name, such as "packet loss"
  *   --seed        repeats the random choices of an earlier run
  *
  * An overlap between two holders is a violation, unless the servers of its key have just gone through something that
- * docs/guarantees.md does not cover (see losses.ts). The report then says what that was. An idle key, a dropped job, a
- * lost lease or an error that reports an outage is a violation unless a fault or a stall explains it. The report says
- * for how much of the run nothing would have, which is less on a busy machine.
+ * docs/guarantees.md does not cover (see losses.ts). The report then says what that was. A lost lease or a dropped job
+ * is a violation unless Redis may have lost its lock, or an outage was too long for its TTL. An idle key or an error that
+ * reports an outage is a violation unless a fault or a stall explains it. The report says for how much of the run nothing
+ * would have, which is less on a busy machine.
+ *
+ * The survivable schedule excuses no lost lease and no dropped job, so a machine that freezes for several seconds can
+ * fail it. It runs until each of its faults has occurred, even if that takes longer than --minutes. It accepts neither
+ * --ttl nor --protection: all locks have a TTL of 15 s, options.replicas is set, and there is no grace period.
  *
  * Packet loss needs network namespaces (see namespaces.ts). Without them, the report says that it was skipped.
  */
@@ -32,7 +38,7 @@ import { checkHistory } from './checker';
 import type { CheckedFault, Report } from './checker';
 import { isHealthy, waitForRecovery } from './Deployment';
 import type { Deployment } from './Deployment';
-import { FAULTS } from './faults';
+import { FAULTS, SURVIVABLE_FAULTS, SURVIVABLE_TTL_MS } from './faults';
 import type { Fault } from './faults';
 import { HistoryWriter, readHistory } from './history';
 import { LOSS_REASONS } from './losses';
@@ -45,10 +51,19 @@ import { TOPOLOGIES } from './topologies';
 import type { Topology } from './topologies';
 import { Worker } from './Worker';
 
+/** The method of the nemesis that runs each schedule. */
+const SCHEDULES = {
+    sequential: 'runSequentially',
+    concurrent: 'runConcurrently',
+    survivable: 'runSurvivably',
+} as const;
+
+type Schedule = keyof typeof SCHEDULES;
+
 interface RunOptions {
     readonly topology: Topology;
     readonly protection: 'on' | 'off';
-    readonly schedule: 'sequential' | 'concurrent';
+    readonly schedule: Schedule;
     readonly minutes: number;
     readonly ttlMs: number;
     readonly seed: number;
@@ -60,6 +75,8 @@ interface RunOptions {
 const WORKER_COUNT = 4;
 /** After the last fault, every worker must finish its operations within this time. */
 const SHUTDOWN_TIMEOUT_MS = 30_000;
+/** Each waiter can retain its key for one TTL. So a worker may take this many TTLs, if that is longer. */
+const SHUTDOWN_TIMEOUT_TTLS = 7;
 /** A wait queue that contains only crashed waiters expires after a minute. */
 const CLEANUP_TIMEOUT_MS = 65_000;
 /** Redis counts its uptime in whole seconds, so the grace period can last this much longer. */
@@ -74,15 +91,16 @@ async function run(options: RunOptions): Promise<boolean> {
     const network = new Network();
     const deployment = await TOPOLOGIES[topology](network, directory);
     const settings = lockSettings(deployment, options);
-    // The first grace period would look like a fault.
+    // The first grace period would look like a fault, and a failover is safe only after one TTL in sync.
     await Promise.all([waitForRecovery(deployment), sleep(ttlMs + UPTIME_PRECISION_MS)]);
     const namespaces = Array.from({ length: WORKER_COUNT }, () =>
         namespaceObstacle === undefined ? NetworkNamespace.create() : undefined,
     );
     const stopMonitors = startMonitors(deployment, history);
+    const shortestTtlMs = schedule === 'survivable' ? ttlMs : Math.ceil(ttlMs / 4);
     const workers = namespaces.map((namespace, index) => {
         const address = namespace?.address ?? network.addHost();
-        return new Worker({ settings, address, seed: seed + index, ttlMs }, history, namespace);
+        return new Worker({ settings, address, seed: seed + index, ttlMs, shortestTtlMs }, history, namespace);
     });
     await Promise.all(workers.map((worker) => worker.waitUntilOpen()));
 
@@ -92,8 +110,9 @@ async function run(options: RunOptions): Promise<boolean> {
     );
     if (kinds.length === 0) throw new Error(`This fault is not available on ${topology}. ${namespaceObstacle ?? ''}`);
     const nemesis = new Nemesis({ deployment, network, ttlMs }, workers, new Random(seed), kinds);
-    const faults = await nemesis[schedule === 'sequential' ? 'runSequentially' : 'runConcurrently'](minutes * 60_000);
-    const exits = await Promise.all(workers.map((worker) => worker.stop(SHUTDOWN_TIMEOUT_MS)));
+    const faults = await nemesis[SCHEDULES[schedule]](minutes * 60_000);
+    const shutdownTimeoutMs = Math.max(SHUTDOWN_TIMEOUT_MS, SHUTDOWN_TIMEOUT_TTLS * ttlMs);
+    const exits = await Promise.all(workers.map((worker) => worker.stop(shutdownTimeoutMs)));
     await stopMonitors();
     const leftoverKeys = await shutDown(deployment);
     await network.stop();
@@ -106,6 +125,7 @@ async function run(options: RunOptions): Promise<boolean> {
         ttlMs,
         isProtected: options.protection === 'on',
         faults: checkedFaults,
+        areFaultsSurvivable: schedule === 'survivable',
         serverEventsOf: (key) => (deployment.nodesOf?.(key) ?? deployment.nodes).flatMap(({ events }) => events),
     });
     if (exits.includes(false)) report.violations.push('A worker did not exit cleanly');
@@ -121,14 +141,15 @@ async function run(options: RunOptions): Promise<boolean> {
     return false;
 }
 
-function lockSettings({ replication, settings }: Deployment, { protection, ttlMs }: RunOptions): Settings {
+function lockSettings({ replication, settings }: Deployment, { protection, schedule, ttlMs }: RunOptions): Settings {
     return {
         ...settings,
         'options.ttl': ttlMs,
         'options.command_timeout': 1000,
         // Bounds the time to reconnect after packet loss, however far the kernel has backed off.
         'options.connect_timeout': 2000,
-        'options.grace_period': protection === 'on' ? ttlMs : 0,
+        // No survivable fault loses data. After a crash, a grace period would block `resume` until the jobs had expired.
+        'options.grace_period': protection === 'on' && schedule !== 'survivable' ? ttlMs : 0,
         'options.replicas': protection === 'on' ? (replication?.replicasPerPrimary ?? 0) : 0,
     };
 }
@@ -175,7 +196,7 @@ jobs           ${report.jobs}, of which ${report.droppedJobs} were dropped
 longest wait   ${report.longestWaitMs} ms
 longest idle   ${report.longestIdleMs} ms, in the ${Math.round(report.checkedMs / 1000)} s without a fault or stall
 faults         ${faults.length}`);
-    for (const fault of FAULTS) {
+    for (const fault of options.faults) {
         const count = faults.filter((record) => record.fault === fault).length;
         if (count > 0) console.log(`  ${count} × ${fault.name}`);
     }
@@ -199,23 +220,29 @@ async function main(): Promise<void> {
     const { values } = parseArgs({
         options: {
             topology: { type: 'string' },
-            protection: { type: 'string', default: 'on' },
+            protection: { type: 'string' },
             schedule: { type: 'string', default: 'sequential' },
             minutes: { type: 'string', default: '2' },
-            ttl: { type: 'string', default: '4000' },
+            ttl: { type: 'string' },
             fault: { type: 'string' },
             seed: { type: 'string', default: String(Math.ceil(Math.random() * 1e6)) },
         },
     });
-    const faultNames = FAULTS.map(({ name }) => name);
+    const schedule = parseChoice('schedule', values.schedule, Object.keys(SCHEDULES) as Schedule[]);
+    const isSurvivable = schedule === 'survivable';
+    if (isSurvivable && (values.ttl ?? values.protection) !== undefined) {
+        throw new Error('--schedule survivable accepts neither --ttl nor --protection');
+    }
+    const faults = isSurvivable ? SURVIVABLE_FAULTS : FAULTS;
+    const faultNames = faults.map(({ name }) => name);
     const onlyFault = values.fault === undefined ? undefined : parseChoice('fault', values.fault, faultNames);
     const options = {
-        protection: parseChoice('protection', values.protection, ['on', 'off']),
-        schedule: parseChoice('schedule', values.schedule, ['sequential', 'concurrent']),
+        protection: parseChoice('protection', values.protection ?? 'on', ['on', 'off']),
+        schedule,
         minutes: parsePositive('minutes', values.minutes),
-        ttlMs: parsePositive('ttl', values.ttl),
+        ttlMs: isSurvivable ? SURVIVABLE_TTL_MS : parsePositive('ttl', values.ttl ?? '4000'),
         seed: parsePositive('seed', values.seed),
-        faults: FAULTS.filter(({ name }) => onlyFault === undefined || name === onlyFault),
+        faults: faults.filter(({ name }) => onlyFault === undefined || name === onlyFault),
         namespaceObstacle: isInPrivateNetwork() ? undefined : findNamespaceObstacle(),
     };
     if (!isInPrivateNetwork() && options.namespaceObstacle === undefined) {

@@ -20,6 +20,7 @@ export interface WorkerConfig {
     readonly seed: number;
     /** The longest TTL to request. */
     readonly ttlMs: number;
+    readonly shortestTtlMs: number;
 }
 
 /** Records an event of one call, by default at the current time. */
@@ -39,16 +40,18 @@ class Workload {
     readonly #random: Random;
     readonly #history: HistoryWriter;
     readonly #ttlMs: number;
+    readonly #shortestTtlMs: number;
     /** Redlock supports neither `resume` nor semaphores. */
     readonly #isRedlock: boolean;
     #callCount = 0;
     #isStopping = false;
 
-    constructor({ historyPath, seed, settings, ttlMs }: WorkerConfig) {
+    constructor({ historyPath, seed, settings, shortestTtlMs, ttlMs }: WorkerConfig) {
         this.#lock.configure(toConfig(settings));
         this.#random = new Random(seed);
         this.#history = new HistoryWriter(historyPath);
         this.#ttlMs = ttlMs;
+        this.#shortestTtlMs = shortestTtlMs;
         this.#isRedlock = settings['options.topology'] === 'redlock';
     }
 
@@ -104,7 +107,7 @@ class Workload {
     }
 
     #pickTtl(): number {
-        return this.#random.chance(0.5) ? this.#ttlMs : this.#random.between(Math.ceil(this.#ttlMs / 4), this.#ttlMs);
+        return this.#random.chance(0.5) ? this.#ttlMs : this.#random.between(this.#shortestTtlMs, this.#ttlMs);
     }
 
     /** Holds a lock with random options. Sometimes it re-enters the lock, and the inner lease outlives the outer one. */

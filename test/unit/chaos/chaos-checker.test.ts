@@ -37,7 +37,14 @@ function check(operations: Operation[], faults: CheckedFault[] = [], observed: P
 function report(history: Partial<History>, options: Partial<CheckOptions>): Report {
     return checkHistory(
         { operations: [], stalls: [], unhealthy: [], outages: [], ...history },
-        { ttlMs: TTL_MS, isProtected: true, faults: [], serverEventsOf: () => [], ...options },
+        {
+            ttlMs: TTL_MS,
+            isProtected: true,
+            faults: [],
+            areFaultsSurvivable: false,
+            serverEventsOf: () => [],
+            ...options,
+        },
     );
 }
 
@@ -237,6 +244,21 @@ suite('The checker of the chaos runs', () => {
         const outages = [{ startedAt: 5000, endedAt: 5100 }];
         assert.include(check([], [fault(0, 1000)], { outages }), 'A call reported an outage');
         assert.isEmpty(check([], [fault(4000, 5000)], { outages }));
+    });
+
+    test('excuses no lost lease and no dropped job if the faults are survivable', () => {
+        const resume = call(['b'], 9990, 10_000, { job: { startedAt: 5000, endedAt: 9000 } });
+        const faults = [fault(5000, 10_000)];
+        const history = { operations: [...lostLease(), resume], stalls: faults, unhealthy: faults };
+        assert.isEmpty(report(history, { faults }).violations);
+        const { violations } = report(history, { faults, areFaultsSurvivable: true });
+        assert.match(violations.join(), /A job was dropped.*A lease was lost/);
+    });
+
+    test('finds a starved call, and allows a longer wait for a longer TTL', () => {
+        const operations = [grant(['a'], 0, 1, 70_000), call(['a'], 0, 70_000)];
+        assert.include(check(operations), 'A call waited 70000 ms');
+        assert.isEmpty(report({ operations }, { ttlMs: 15_000 }).violations);
     });
 
     test('tolerates a dropped job only if a fault has lost its lock or outlasted it', () => {
