@@ -65,7 +65,7 @@ export class Nemesis {
 
     /**
      * Injects one brief fault at a time, and lets the clients renew their leases in between. Each round has every kind
-     * of fault once, and the first round is always completed.
+     * of fault once, and the first round is always completed. The run begins with the first fault of the list.
      */
     async runSurvivably(durationMs: number): Promise<FaultRecord[]> {
         const { deployment, ttlMs } = this.#environment;
@@ -81,7 +81,8 @@ export class Nemesis {
             const isFailoverDue = clock() >= mayFailOverAt;
             const preferred = remaining.filter((fault) => canFailOver(fault) === isFailoverDue);
             if (preferred.length === 0 && !isFailoverDue) continue;
-            const fault = this.#random.pick(preferred.length > 0 ? preferred : remaining);
+            const candidates = preferred.length > 0 ? preferred : remaining;
+            const fault = this.#random.pick(records.length === 0 ? remaining.slice(0, 1) : candidates);
             remaining = remaining.filter((other) => other !== fault);
             records.push(await this.#injectAndRecover(fault, SURVIVABLE_DURATIONS));
             if (canFailOver(fault)) mayFailOverAt = clock() + ttlMs;

@@ -129,6 +129,7 @@ export const SURVIVABLE_TTL_MS = 15_000;
  * restart loses the locks of jobs, and a split brain or a lagging or missing replica can block renewals for too long.
  */
 export const SURVIVABLE_FAULTS: readonly Fault[] = [
+    // This fault comes first, because all long holds begin with the run. It then hits the first renewal of each.
     {
         name: 'refused writes',
         target: 'primary',
