@@ -235,9 +235,10 @@ suite('The checker of the chaos runs', () => {
         assert.isEmpty(report(history, { ...failover, isProtected: false }).violations);
     });
 
-    test('lets no brief stall excuse an error that reports an outage', () => {
+    test('lets a brief stall excuse an outage only if the call can have timed out', () => {
         const stalls = [{ startedAt: 0, endedAt: 85 }];
         assert.include(check([call(['a'], 0, 100)], [], { stalls, outages: stalls }), 'A call reported an outage');
+        assert.isEmpty(check([call(['a'], 0, 250)], [], { stalls, outages: [{ startedAt: 0, endedAt: 250 }] }));
     });
 
     test('tolerates an error that reports an outage only if a fault has disrupted the call', () => {
