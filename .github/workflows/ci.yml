@@ -117,7 +117,7 @@ jobs:
                   node-version: '24'
                   cache: npm
             - run: npm ci
-            - run: npm run test:cluster
+            - run: npm run test:matrix
 
     chaos:
         runs-on: ubuntu-latest

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Client } from '../Client';
-import { newHost } from '../network';
-import { all, every } from '../steps';
+import type { Client } from '../../Client';
+import { newHost } from '../../network';
+import { all, every } from '../../steps';
 import type { World } from '../World';
 import { allPrimaries, firstPrimary } from './common';
 import type { Scenario, Scenarios } from './Scenario';

@@ -1,7 +1,7 @@
 import assert from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { TAGS } from '../keys';
-import { all, until } from '../steps';
+import { TAGS } from '../../keys';
+import { all, until } from '../../steps';
 import type { World } from '../World';
 import { allPrimaries } from './common';
 import type { Scenarios } from './Scenario';

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { TAGS } from '../keys';
-import { all, until } from '../steps';
+import { TAGS } from '../../keys';
+import { all, until } from '../../steps';
 import { allNodes, allPrimaries, firstPrimary } from './common';
 import type { Scenarios } from './Scenario';
 

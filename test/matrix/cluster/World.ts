@@ -1,13 +1,13 @@
 import assert from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client } from './Client';
-import type { Activity, ClientOptions } from './Client';
+import { Client } from '../Client';
+import type { Activity, ClientOptions } from '../Client';
 import { Cluster } from './Cluster';
 import type { ClusterOptions } from './Cluster';
-import { newHost, PORT } from './network';
-import type { Address } from './network';
+import { newHost, PORT } from '../network';
+import type { Address } from '../network';
 import type { Node } from './Node';
-import { Relay } from './Relay';
+import { Relay } from '../Relay';
 
 const MIXED_ACTIVITIES: readonly Activity[] = ['busy', 'busy', 'busy', 'busy', 'idle', 'idle', 'unused', 'unused'];
 const BURST_INTERVAL_MS = 10;

@@ -7,12 +7,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Redis } from 'ioredis';
-import { redisBinary } from '../support/redisBinary';
-import { LAUNCH_SCRIPT } from '../support/RedisServer';
-import { CLIENT_COUNT, guardKey } from './keys';
-import { dial, newHost, openAdminClient, PORT } from './network';
-import { Relay } from './Relay';
-import { until } from './steps';
+import { redisBinary } from '../../support/redisBinary';
+import { LAUNCH_SCRIPT } from '../../support/RedisServer';
+import { CLIENT_COUNT, guardKey } from '../keys';
+import { dial, newHost, openAdminClient, PORT } from '../network';
+import { Relay } from '../Relay';
+import { until } from '../steps';
 
 const BUS_PORT = PORT + 10_000;
 const NODE_TIMEOUT_MS = 1500;

@@ -2,7 +2,7 @@
  * The Cluster fault matrix checks that clients survive the faults of a real Cluster, and never lock in another one.
  * Requires Linux, and Redis 7 or later or Valkey.
  *
- *     npm run test:cluster -- primary-killed 'stranger-*'
+ *     npm run test:matrix -- primary-killed 'stranger-*'
  *
  * The arguments are names of scenarios, or prefixes that end in `*`. By default, all scenarios run. `--list` prints the
  * names. These environment variables apply:
@@ -33,7 +33,7 @@ import { parseArgs } from 'node:util';
 import { redisBinary } from '../support/redisBinary';
 import { seconds, summarize } from './report';
 import type { Result } from './report';
-import { SCENARIOS } from './scenarios';
+import { SCENARIOS } from './cluster/scenarios';
 import { all } from './steps';
 
 const EXIT_CODES = { ok: 0, FAIL: 1, SETUP: 2 } as const;

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { all } from '../steps';
+import { all } from '../../steps';
 import { allPrimaries, loseMajority } from './common';
 import type { Scenarios } from './Scenario';
 

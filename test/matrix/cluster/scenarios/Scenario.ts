@@ -1,4 +1,4 @@
-import type { Client } from '../Client';
+import type { Client } from '../../Client';
 import type { World, WorldOptions } from '../World';
 
 export interface Scenario extends WorldOptions {

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { TAGS } from '../keys';
-import { all } from '../steps';
+import { TAGS } from '../../keys';
+import { all } from '../../steps';
 import type { World } from '../World';
 import { firstPrimary, loseMajority, revivePrimaries } from './common';
 import type { Scenarios } from './Scenario';

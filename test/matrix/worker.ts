@@ -8,10 +8,10 @@ import { CLIENT_COUNT } from './keys';
 import { recordConnects } from './network';
 import { judge } from './report';
 import type { ConnectRates, Result } from './report';
-import { SCENARIOS } from './scenarios';
-import type { Scenario } from './scenarios/Scenario';
+import { SCENARIOS } from './cluster/scenarios';
+import type { Scenario } from './cluster/scenarios/Scenario';
 import { all, every } from './steps';
-import { World } from './World';
+import { World } from './cluster/World';
 
 const WARM_UP_MS = 700;
 /** The margin lets a client that recovers at the last moment complete its rounds. */

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { newHost } from '../network';
+import { newHost } from '../../network';
 import { Node } from '../Node';
-import { all } from '../steps';
+import { all } from '../../steps';
 import type { World } from '../World';
 import { loseMajority, revivePrimaries } from './common';
 import type { Scenarios } from './Scenario';
