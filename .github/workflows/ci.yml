@@ -107,7 +107,7 @@ jobs:
             - run: sudo apt-get update && sudo apt-get install -y prometheus
             - run: promtool test rules test/docs/alerts.yml
 
-    cluster:
+    fault-matrix:
         runs-on: ubuntu-latest
         timeout-minutes: 20
         steps:
@@ -116,8 +116,11 @@ jobs:
               with:
                   node-version: '24'
                   cache: npm
+            - run: sudo apt-get update && sudo apt-get install -y nftables redis-server
+            # Ubuntu restricts user namespaces, without which only the Cluster scenarios can run.
+            - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
             - run: npm ci
-            - run: npm run test:matrix
+            - run: npm run test:matrix -- --fail-on-skip
 
     chaos:
         runs-on: ubuntu-latest

@@ -37,10 +37,14 @@ export function findNamespaceObstacle(): string | undefined {
 export function restartInPrivateNetwork(): number {
     // The server may have to be downloaded.
     redisBinary();
-    const program = [...DIE_WITH_PARENT, process.execPath, ...process.execArgv, ...process.argv.slice(1)];
-    const args = [...UNSHARE_FLAGS, 'sh', '-c', `${PREPARE_SCRIPT} && exec "$@"`, 'sh', ...program];
-    const env = { ...process.env, [INSIDE_VARIABLE]: 'true' };
-    return spawnSync('unshare', args, { env, stdio: 'inherit' }).status ?? 1;
+    const [command, ...args] = inPrivateNetwork([process.execPath, ...process.execArgv, ...process.argv.slice(1)]);
+    return spawnSync(command, args, { stdio: 'inherit' }).status ?? 1;
+}
+
+/** Returns a command line that runs the given one with a network of its own. */
+export function inPrivateNetwork(commandLine: readonly string[]): [string, ...string[]] {
+    const script = `${PREPARE_SCRIPT} && export ${INSIDE_VARIABLE}=true && exec "$@"`;
+    return ['unshare', ...UNSHARE_FLAGS, 'sh', '-c', script, 'sh', ...DIE_WITH_PARENT, ...commandLine];
 }
 
 /**

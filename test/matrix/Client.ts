@@ -1,7 +1,7 @@
 import { resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type * as Package from '../../src';
-import { guardKey, TAGS } from './keys';
+import { guardKey } from './keys';
 import { PORT } from './network';
 import { all, every, until } from './steps';
 
@@ -23,8 +23,12 @@ export type Activity =
     | 'idle'
     /** Is idle, and has also waited for a lock, so that it has a subscription. */
     | 'subscribed'
+    /** Is idle, and holds a lease that is renewed automatically. */
+    | 'holder'
     /** Has only been opened. */
-    | 'unused';
+    | 'unused'
+    /** Is opened after the fault. */
+    | 'new';
 
 /** A client gets the first of these verdicts that applies. */
 export type Verdict =
@@ -41,6 +45,7 @@ export type Verdict =
 
 export interface ClientOptions {
     readonly password?: string;
+    readonly sentinelCredential?: Package.LockConfig['sentinel_credential'];
     /** Replaces default options of the lock. */
     readonly lockOptions?: Package.LockConfig['options'];
 }
@@ -49,44 +54,75 @@ export interface ClientOptions {
 export class Client {
     /** The messages of the calls that have failed since `open`. */
     readonly errors: string[] = [];
-    guardGrants = 0;
+    /** The times at which it was granted a guard key. */
+    readonly guardGrants: number[] = [];
     slowestCallMs = 0;
     recoveryMs: number | undefined;
     readonly #index: number;
+    readonly #tags: readonly string[];
     readonly #lock: Package.RedisLock;
     readonly #pendingCalls = new Set<{ readonly startedAt: number }>();
     #keyCount = 0;
+    #lease: Package.Lease | undefined;
+    #overlap: { readonly from: number; readonly to: number } | undefined;
 
+    /** @param tags one hash tag for each primary */
     constructor(
         index: number,
         readonly activity: Activity,
         seeds: readonly string[],
+        tags: readonly string[],
         options: ClientOptions,
     ) {
         this.#index = index;
+        this.#tags = tags;
         this.#lock = new RedisLock({
             connections: seeds.map((host) => ({ host, port: PORT })),
             credential: { password: options.password },
-            options: { topology: 'cluster', ...options.lockOptions },
+            sentinel_credential: options.sentinelCredential,
+            options: options.lockOptions,
         });
     }
 
     get verdict(): Verdict {
-        if (this.guardGrants > 0) return this.recoveryMs === undefined ? 'SECOND-HOLDER' : 'BRIEF-HOLDER';
+        if (this.guardGrants.some((time) => !this.#isAdmitted(time))) {
+            return this.recoveryMs === undefined ? 'SECOND-HOLDER' : 'BRIEF-HOLDER';
+        }
         if ([...this.#pendingCalls].some(({ startedAt }) => performance.now() - startedAt > HANG_MS)) return 'HANGING';
         return this.recoveryMs === undefined ? 'STRANDED' : 'recovered';
     }
 
+    /** Keeps the guard keys that are granted in this period from counting against the client. */
+    admitOverlap(from: number, durationMs: number): void {
+        this.#overlap = { from, to: from + durationMs };
+    }
+
+    /** Brings the client into the state that its activity describes. */
     async open(): Promise<void> {
+        if (this.activity === 'new') return;
         await this.#lock.open(null);
         if (this.activity === 'unused') return;
         await until('a new client works', () => this.#works(this.activity === 'subscribed' ? GUARD_WAIT_MS : 0));
+        if (this.activity === 'holder') this.#lease = await this.#lock.acquire(null, `lease:${this.#index}`);
         this.errors.length = 0;
+    }
+
+    async tryToOpen(): Promise<void> {
+        await this.#timed(this.#lock.open(null)).catch((error: Error) => this.errors.push(error.message));
+    }
+
+    /** Returns false if the client is a holder, and has lost its lease. */
+    async releaseLease(): Promise<boolean> {
+        return this.#lease === undefined || (this.#lease.isHeld() && (await this.#lease.release()));
+    }
+
+    close(): Promise<void> {
+        return this.#lock.close(null);
     }
 
     /** Every second busy client waits for its guard keys, so that it has a subscription too. */
     async keepBusy(signal: AbortSignal): Promise<void> {
-        await all(TAGS, async (tag) => {
+        await all(this.#tags, async (tag) => {
             while (!signal.aborted) {
                 await this.#worksOn(tag, (this.#index % 2) * GUARD_WAIT_MS);
                 await sleep((PAUSE_MS * (2 + 2 * Math.random())) / 3);
@@ -99,6 +135,7 @@ export class Client {
         const startedAt = performance.now();
         let successes: number[] = [];
         while (successes.length > 0 || performance.now() - startedAt < PATIENCE_MS) {
+            if (this.activity === 'new') await this.tryToOpen();
             successes = (await this.#works(0)) ? [...successes, performance.now() - startedAt] : [];
             if (successes.length === ROUNDS_TO_RECOVER) break;
             await sleep(PAUSE_MS);
@@ -117,7 +154,7 @@ export class Client {
 
     /** Whether this client promptly gets a lock that another releases. A long `retry_timeout` must prevent polling. */
     isNotifiedBy(holder: Client): Promise<boolean> {
-        return every(TAGS, async (tag) => {
+        return every(this.#tags, async (tag) => {
             const key = this.#newKey(tag);
             const lease = await holder.#lock.acquire(null, key);
             const outcome = this.#attempt(key, HANG_MS);
@@ -131,13 +168,17 @@ export class Client {
         });
     }
 
+    #isAdmitted(time: number): boolean {
+        return this.#overlap !== undefined && time >= this.#overlap.from && time <= this.#overlap.to;
+    }
+
     #works(guardWaitMs: number): Promise<boolean> {
-        return every(TAGS, (tag) => this.#worksOn(tag, guardWaitMs));
+        return every(this.#tags, (tag) => this.#worksOn(tag, guardWaitMs));
     }
 
     async #worksOn(tag: string, guardWaitMs: number): Promise<boolean> {
         const [guard, hasLockedFreeKey] = await Promise.all([
-            this.#attempt(guardKey(tag, this.#index), guardWaitMs, () => this.guardGrants++),
+            this.#attempt(guardKey(tag, this.#index), guardWaitMs, () => this.guardGrants.push(performance.now())),
             this.locksFreeKey(tag),
         ]);
         return guard === 'refused' && hasLockedFreeKey;

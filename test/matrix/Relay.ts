@@ -1,10 +1,11 @@
 import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
-import { dial } from './network';
-import type { Address } from './network';
+import { dial, newHost, PORT } from './network';
+import type { Address, Host } from './network';
 
 /** A TCP proxy. Unlike `TcpProxy`, it listens at a given address, and chooses a target for each connection. */
 export class Relay {
+    readonly host: string;
     readonly #server: Server;
     readonly #route: () => Address | undefined;
     readonly #latencyMs: number;
@@ -17,10 +18,21 @@ export class Relay {
      * @param latencyMs the delay of each reply
      */
     constructor(address: Address, route: () => Address | undefined, latencyMs = 0) {
+        this.host = address.host;
         this.#route = route;
         this.#latencyMs = latencyMs;
         this.#server = createServer({ allowHalfOpen: true, noDelay: true }, (caller) => this.#accept(caller));
         this.#server.listen(address);
+    }
+
+    /** Listens at a new address, and leads each connection to a random running backend, like a Kubernetes Service. */
+    static balancing(backends: () => readonly (Host & { readonly isRunning: boolean })[], latencyMs = 0): Relay {
+        const route = (): Address | undefined => {
+            const running = backends().filter(({ isRunning }) => isRunning);
+            const backend = running[Math.floor(Math.random() * running.length)];
+            return backend && { host: backend.host, port: PORT };
+        };
+        return new Relay({ host: newHost(), port: PORT }, route, latencyMs);
     }
 
     /** Drops the present and future connections from this host. */

@@ -1,11 +1,12 @@
 import type { Client } from './Client';
+import type { Stage } from './Scenario';
 
 /** Per second and client, averaged from the start of the fault to the end of the recovery. */
 const MAX_MEAN_CONNECT_RATE = 20;
 
 export interface Result {
     /** `SETUP` means that the fault could not be staged, so the run has no verdict on the clients. */
-    readonly status: 'ok' | 'FAIL' | 'SETUP';
+    readonly status: 'ok' | 'FAIL' | 'SETUP' | 'SKIP';
     readonly text: string;
     /** That of the slowest client, if all have recovered. */
     readonly recoveryMs?: number;
@@ -25,11 +26,12 @@ export function seconds(ms: number): string {
     return `${(ms / 1000).toFixed(1)}s`;
 }
 
-export function judge(clients: readonly Client[], rates: ConnectRates, maxFaultConnectRate = Infinity): Result {
+export function judge({ clients, replacedAt }: Stage, rates: ConnectRates, maxFaultConnectRate = Infinity): Result {
     const haveRecovered = clients.every(({ verdict }) => verdict === 'recovered');
     const isStorm = rates.mean > MAX_MEAN_CONNECT_RATE || rates.duringFault > maxFaultConnectRate;
     const line = [
         describeVerdicts(clients),
+        ...(replacedAt === undefined ? [] : [describeOverlap(clients, replacedAt)]),
         `slowest call ${seconds(Math.max(...clients.map(({ slowestCallMs }) => slowestCallMs)))}`,
         `connects/s ${rates.mean.toFixed(1)}, in fault ${rates.duringFault.toFixed(1)}, peak ${rates.peak.toFixed(0)}`,
         ...(isStorm ? ['STORM'] : []),
@@ -44,6 +46,8 @@ export function judge(clients: readonly Client[], rates: ConnectRates, maxFaultC
 
 export function summarize(results: readonly (Result & { readonly name: string })[]): string {
     const parts = [`${results.filter(({ status }) => status === 'ok').length} of ${results.length} scenarios hold`];
+    const skipped = results.filter(({ status }) => status === 'SKIP').length;
+    if (skipped > 0) parts.push(`${skipped} SKIPPED`);
     const overloaded = results.filter(({ isOverloaded }) => isOverloaded).length;
     if (overloaded > 0) parts.push(`${overloaded} OVERLOADED`);
     const recoveries = results.flatMap(({ recoveryMs }) => recoveryMs ?? []).sort((a, b) => a - b);
@@ -72,6 +76,11 @@ function describeVerdicts(clients: readonly Client[]): string {
     return groups.join(', ');
 }
 
+function describeOverlap(clients: readonly Client[], replacedAt: number): string {
+    const lastGrantAt = Math.max(replacedAt, ...clients.flatMap(({ guardGrants }) => guardGrants));
+    return `overlap ${seconds(lastGrantAt - replacedAt)}`;
+}
+
 function describeClient({ activity, verdict, guardGrants, errors }: Client): string {
-    return `${activity} ${verdict}, ${guardGrants} guard grants, last error: ${errors.at(-1) ?? 'none'}`;
+    return `${activity} ${verdict}, ${guardGrants.length} guard grants, last error: ${errors.at(-1) ?? 'none'}`;
 }

@@ -16,8 +16,12 @@ export async function every<T>(items: readonly T[], test: (item: T) => Promise<b
  * Waits until a step has taken effect. Unlike `waitFor`, it treats an error as "not yet", because a server may still be
  * starting. It also polls less often, because many scenarios run side by side.
  */
-export async function until(effect: string, test: () => boolean | Promise<boolean>): Promise<void> {
-    const deadline = performance.now() + STEP_TIMEOUT_MS;
+export async function until(
+    effect: string,
+    test: () => boolean | Promise<boolean>,
+    timeoutMs = STEP_TIMEOUT_MS,
+): Promise<void> {
+    const deadline = performance.now() + timeoutMs;
     let lastError = '';
     while (performance.now() < deadline) {
         try {
@@ -28,4 +32,12 @@ export async function until(effect: string, test: () => boolean | Promise<boolea
         await sleep(POLL_INTERVAL_MS);
     }
     throw new Error(`Timed out waiting until ${effect}${lastError}`);
+}
+
+/** Like `until`, for a requirement on the clients. A timeout is then a verdict, and not a failure of the setup. */
+export function becomesTrue(test: () => boolean | Promise<boolean>, timeoutMs: number): Promise<boolean> {
+    return until('a requirement is met', test, timeoutMs).then(
+        () => true,
+        () => false,
+    );
 }

@@ -3,58 +3,66 @@ import assert from 'node:assert';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
-import { Client, HANG_MS, PATIENCE_MS } from './Client';
-import { CLIENT_COUNT } from './keys';
-import { recordConnects } from './network';
+import { HANG_MS, PATIENCE_MS } from './Client';
+import { connects, recordConnects } from './network';
+import { preparePrivateNetwork } from './privateNetwork';
 import { judge } from './report';
 import type { ConnectRates, Result } from './report';
-import { SCENARIOS } from './cluster/scenarios';
-import type { Scenario } from './cluster/scenarios/Scenario';
-import { all, every } from './steps';
-import { World } from './cluster/World';
+import { MATRIX } from './scenarios';
+import type { Entry } from './scenarios';
+import { all } from './steps';
 
 const WARM_UP_MS = 700;
 /** The margin lets a client that recovers at the last moment complete its rounds. */
 const RECOVERY_TIMEOUT_MS = Math.max(PATIENCE_MS, HANG_MS) + 1500;
-const SCENARIO_TIMEOUT_MS = 90_000 + RECOVERY_TIMEOUT_MS;
+const SCENARIO_TIMEOUT_MS = 150_000 + RECOVERY_TIMEOUT_MS;
 /** The process counts as overloaded if the 99th percentile of its event loop delay is above this. */
 const MAX_LOOP_DELAY_MS = 300;
 
 const loopDelay = monitorEventLoopDelay({ resolution: 20 });
+/** The warnings of Node.js itself, such as the one about listeners that pile up. */
+const warnings = new Set<string>();
 
-async function runScenario(scenario: Scenario): Promise<Result> {
-    const world = await World.start(scenario);
+async function runScenario(entry: Entry): Promise<Result> {
+    const { scenario } = entry;
+    if (entry.needsNamespaces) preparePrivateNetwork();
+    const world = await entry.start();
+    const { clients } = world;
     await scenario.prepare?.(world);
-    await all(world.clients, (client) => client.open());
+    await all(clients, (client) => client.open());
     const healed = new AbortController();
-    const traffic = all(world.busyClients, (client) => client.keepBusy(healed.signal));
+    const busyClients = clients.filter(({ activity }) => activity === 'busy');
+    const traffic = all(busyClients, (client) => client.keepBusy(healed.signal));
     await sleep(WARM_UP_MS);
-    assert(await every(world.ours.replicas, (node) => node.says('role', 'slave')), 'A failover preceded the fault.');
+    await world.assertIntact?.();
 
-    const connectTimes = recordConnects();
     const faultAt = performance.now();
     await scenario.fault(world);
-    await world.ours.waitUntilHealthy();
-    world.isServiceOpen = true;
+    await world.heal?.();
     healed.abort();
     const healedAt = performance.now();
+    if (scenario.maxOverlapMs !== undefined) {
+        const replacedAt = world.replacedAt ?? assert.fail('No running primary has been replaced.');
+        for (const client of clients) client.admitOverlap(replacedAt, scenario.maxOverlapMs);
+    }
 
-    const recovery = all(world.clients, (client) => client.recover().then(() => client.drain()));
+    const recovery = all(clients, (client) => client.recover().then(() => client.drain()));
     await Promise.race([Promise.all([traffic, recovery]), sleep(RECOVERY_TIMEOUT_MS)]);
-    const result = judge(world.clients, connectRates(connectTimes, faultAt, healedAt), scenario.maxFaultConnectRate);
+    const result = judge(world, connectRates(clients.length, faultAt, healedAt), scenario.maxFaultConnectRate);
 
-    // The verdicts mean nothing unless the Cluster serves a new client, and still has its guard keys.
-    const hosts = world.ours.running.map(({ host }) => host);
-    const control = new Client(CLIENT_COUNT, 'idle', hosts, scenario);
+    // The verdicts mean nothing unless the deployment serves a new client, and still has its guard keys.
+    const control = world.createControl();
     await control.open();
     const violations = (await scenario.check?.(world, control)) ?? [];
+    if (result.status === 'ok') violations.push(...((await world.check?.(control)) ?? []));
+    violations.push(...warnings);
     if (violations.length === 0) return result;
     return { ...result, status: 'FAIL', text: [...violations, result.text].join('; ') };
 }
 
-function connectRates(times: readonly number[], faultAt: number, healedAt: number): ConnectRates {
+function connectRates(clientCount: number, faultAt: number, healedAt: number): ConnectRates {
     const rate = (from: number, to: number): number =>
-        (1000 * times.filter((time) => time >= from && time < to).length) / (to - from) / CLIENT_COUNT;
+        (1000 * connects.filter(({ time }) => time >= from && time < to).length) / (to - from) / clientCount;
     const now = performance.now();
     let peak = 0;
     for (let from = faultAt; from < now; from += 1000) peak = Math.max(peak, rate(from, from + 1000));
@@ -67,9 +75,14 @@ function finish(result: Result): void {
 }
 
 loopDelay.enable();
+recordConnects();
+process.on('warning', ({ name }) => {
+    if (name !== 'RedisLockWarning') warnings.add(`WARNING (${name})`);
+});
 process.on('disconnect', () => process.exit());
 process.on('uncaughtException', (error) => finish({ status: 'FAIL', text: `UNCAUGHT ${inspect(error)}` }));
 setTimeout(() => finish({ status: 'SETUP', text: 'The scenario has timed out.' }), SCENARIO_TIMEOUT_MS);
-runScenario(SCENARIOS[process.argv[2] ?? ''] ?? assert.fail('Unknown scenario.')).then(finish, (error: unknown) =>
-    finish({ status: 'SETUP', text: String(error) }),
+runScenario(MATRIX.find(({ name }) => name === process.argv[2]) ?? assert.fail('Unknown scenario.')).then(
+    finish,
+    (error: unknown) => finish({ status: 'SETUP', text: String(error) }),
 );

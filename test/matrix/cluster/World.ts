@@ -2,12 +2,13 @@ import assert from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from '../Client';
 import type { Activity, ClientOptions } from '../Client';
+import { CONTROL_INDEX, TAGS } from '../keys';
+import { Relay } from '../Relay';
+import type { Stage } from '../Scenario';
+import { every } from '../steps';
 import { Cluster } from './Cluster';
 import type { ClusterOptions } from './Cluster';
-import { newHost, PORT } from '../network';
-import type { Address } from '../network';
 import type { Node } from './Node';
-import { Relay } from '../Relay';
 
 const MIXED_ACTIVITIES: readonly Activity[] = ['busy', 'busy', 'busy', 'busy', 'idle', 'idle', 'unused', 'unused'];
 const BURST_INTERVAL_MS = 10;
@@ -24,8 +25,8 @@ export interface WorldOptions extends ClusterOptions, ClientOptions {
     readonly otherCluster?: 'stranger' | 'successor';
 }
 
-/** The servers and clients of one scenario. */
-export class World {
+/** The servers and clients of one Cluster scenario. */
+export class World implements Stage {
     /** The Cluster in which the clients must end up. */
     ours: Cluster;
     /** While this is false, the service resets connections, as if no pod passed its readiness probe. */
@@ -36,17 +37,18 @@ export class World {
     readonly first: Node;
     readonly second: Node;
     readonly third: Node;
+    readonly #clientOptions: ClientOptions;
     readonly #other: Cluster | undefined;
 
     private constructor(options: WorldOptions, ours: Cluster, other: Cluster | undefined) {
         this.ours = ours;
         this.#other = other;
         [this.first, this.second, this.third] = [ours.primary(0), ours.primary(1), ours.primary(2)];
-        const serviceAddress = { host: newHost(), port: PORT };
-        this.service = new Relay(serviceAddress, () => this.#chooseServiceTarget());
-        const seeds = (options.seeds?.(ours) ?? [serviceAddress]).map(({ host }) => host);
+        this.#clientOptions = { ...options, lockOptions: { topology: 'cluster', ...options.lockOptions } };
+        this.service = Relay.balancing(() => (this.isServiceOpen ? this.ours.running : []));
+        const seeds = (options.seeds?.(ours) ?? [this.service]).map(({ host }) => host);
         this.clients = MIXED_ACTIVITIES.map(
-            (mixed, index) => new Client(index, options.activity ?? mixed, seeds, options),
+            (mixed, index) => new Client(index, options.activity ?? mixed, seeds, TAGS, this.#clientOptions),
         );
     }
 
@@ -84,10 +86,18 @@ export class World {
         }
     }
 
-    #chooseServiceTarget(): Address | undefined {
-        const ready = this.isServiceOpen ? this.ours.running : [];
-        const node = ready[Math.floor(Math.random() * ready.length)];
-        return node && { host: node.host, port: PORT };
+    async assertIntact(): Promise<void> {
+        assert(await every(this.ours.replicas, (node) => node.says('role', 'slave')), 'A failover preceded the fault.');
+    }
+
+    async heal(): Promise<void> {
+        await this.ours.waitUntilHealthy();
+        this.isServiceOpen = true;
+    }
+
+    createControl(): Client {
+        const hosts = this.ours.running.map(({ host }) => host);
+        return new Client(CONTROL_INDEX, 'idle', hosts, TAGS, this.#clientOptions);
     }
 }
 

@@ -7,7 +7,7 @@ import { STRANGERS } from './strangers';
 import { SUCCESSORS } from './successors';
 
 /** The groups with the slowest scenarios come first, so that a pass does not end by waiting for one of those. */
-export const SCENARIOS: Scenarios = {
+export const CLUSTER_SCENARIOS: Scenarios = {
     ...STRANGERS,
     ...DEAD_SEEDS,
     ...MEMBERSHIP,

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { checkNoCallFailed } from '../../checks';
 import type { Client } from '../../Client';
 import { newHost } from '../../network';
 import { all, every } from '../../steps';
@@ -78,7 +79,5 @@ async function removeReplicas({ ours }: World): Promise<void> {
 async function checkUndisturbed({ clients }: World, control: Client): Promise<string[]> {
     const violations = [];
     if (!(await every(clients, (client) => client.isNotifiedBy(control)))) violations.push('WAITER-NOT-NOTIFIED');
-    const [error] = clients.flatMap(({ errors }) => errors);
-    if (error !== undefined) violations.push(`CALL-FAILED (${error})`);
-    return violations;
+    return [...violations, ...checkNoCallFailed(clients)];
 }

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { newHost } from '../../network';
 import { Node } from '../Node';
+import { Server } from '../../Server';
 import { all } from '../../steps';
 import type { World } from '../World';
 import { loseMajority, revivePrimaries } from './common';
@@ -73,7 +74,7 @@ export const STRANGERS: Scenarios = {
         fault: (world) => displacePrimary(world, (host) => world.moveStrangerTo(host, 'theirs')),
     },
     'standalone-at-primary': {
-        fault: (world) => displacePrimary(world, (host) => new Node({ isStandalone: true }).start(host)),
+        fault: (world) => displacePrimary(world, (host) => new Server().start(host)),
     },
     'empty-node-at-primary': { fault: (world) => displacePrimary(world, (host) => new Node().start(host)) },
 };

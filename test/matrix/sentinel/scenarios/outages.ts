@@ -1,0 +1,30 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { all, until } from '../../steps';
+import { NAME } from '../Sentinel';
+import type { Scenarios } from './common';
+
+/** For a while, no Sentinel names a primary. The failed attempts must neither end a client, nor leave listeners behind. */
+export const OUTAGES: Scenarios = {
+    'long-without-primary': {
+        mayLoseLease: true,
+        async fault({ ours, clients }) {
+            await all(ours.sentinels, (sentinel) => sentinel.call(`sentinel remove ${NAME}`));
+            await ours.primary.dropClients();
+            await sleep(40_000);
+            await until('a call has failed', () => clients.some(({ errors }) => errors.length > 0));
+            await all(ours.sentinels, (sentinel) => sentinel.monitor(ours.primary));
+            await ours.waitUntilHealthy();
+        },
+    },
+    full: {
+        async fault({ ours }) {
+            await all(ours.sentinels, async (sentinel) => {
+                await sentinel.dropClients();
+                await sentinel.refuseConnections();
+            });
+            await ours.primary.dropClients();
+            await sleep(6000);
+            await all(ours.sentinels, (sentinel) => sentinel.acceptConnections());
+        },
+    },
+};

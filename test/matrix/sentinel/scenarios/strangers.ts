@@ -1,0 +1,59 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { all } from '../../steps';
+import { Group } from '../Group';
+import type { World } from '../World';
+import { service, WITH_REPLICAS } from './common';
+import type { Scenarios } from './common';
+
+/** A second deployment has the same name. The clients must follow most of their seeds, whatever else they have learned. */
+export const STRANGERS: Scenarios = {
+    stranger: { seeds: service, fault: displaceLearnedSentinel },
+    'stranger-replicas': { ...WITH_REPLICAS, seeds: service, fault: displaceLearnedSentinel },
+    // The stranger has a higher epoch, and two peers that must not add to its vote.
+    'stranger-at-seed': { fault: (world) => displaceSeed(world, new Group(7)) },
+    // Some Helm charts derive the id from the pod's name, so it is the same in each Kubernetes namespace.
+    'stranger-same-ids': {
+        async fault(world) {
+            const other = new Group(7);
+            for (const index of [0, 1, 2] as const) other.sentinels[index].id = world.ours.sentinels[index].id;
+            await displaceSeed(world, other);
+        },
+    },
+    // A new group starts at epoch 0. The old Sentinels keep running, and outnumber the only seed.
+    'rebuilt-sentinels-left': {
+        seeds: service,
+        epoch: 5,
+        mayLoseLease: true,
+        async fault(world) {
+            const old = world.ours;
+            world.ours = await new Group().startWithGuards();
+            await all([old.original, old.replica], (server) => server.kill());
+            await all(old.sentinels, (sentinel) => sentinel.waitUntilItNames(old.original));
+        },
+    },
+};
+
+/** A Sentinel of another deployment gets the former address of one of ours. Later, our primary crashes. */
+async function displaceLearnedSentinel({ ours, second }: World): Promise<void> {
+    const other = await new Group().startServers();
+    const { host } = second;
+    await ours.reschedule([second]);
+    const stranger = await other.sentinels[0].start(host);
+    await sleep(5000);
+    await ours.original.kill();
+    await ours.waitForFailover();
+    await stranger.waitUntilItNames(other.primary);
+    await stranger.waitForPeerCount(0);
+}
+
+/** A Sentinel of the other group gets the address of the first seed. Then the clients have to reconnect. */
+async function displaceSeed({ ours, first }: World, other: Group): Promise<void> {
+    const [stranger] = other.sentinels;
+    stranger.host = first.host;
+    await ours.reschedule([first]);
+    await other.start();
+    await ours.primary.dropClients();
+    await sleep(1000);
+    // The two groups must not have merged.
+    await all([ours, other], (group) => group.waitUntilHealthy());
+}
