@@ -114,6 +114,11 @@ const CHOICES: Row<string | undefined>[] = [
         [seed('a', '', 'ours'), seed('b', '', 'ours'), seed('c', 'AB', 'new', 3)],
         CONNECTED_BEFORE,
     ],
+    [
+        'a member without peers contradicts a healthy group at a higher epoch',
+        'ours',
+        [seed('a', 'bc', 'ours'), seed('b', 'ac', 'ours'), seed('c', '', 'other', 7)],
+    ],
     ['the seed is gone', 'new', [learned('b', 'Ac', 'new', 3)], CONNECTED_BEFORE],
     ['the seed is gone, and the last member was reset', 'new', [learned('b', '', 'new', 3)], CONNECTED_BEFORE],
     [

@@ -93,7 +93,7 @@ export function mustLeave(known: Knowledge, server: Location, isWorking: boolean
  */
 export function isConclusive(known: Knowledge): boolean {
     const supporters = naming(choosePrimary(known), known.reports);
-    const isInformed = supporters.some(({ peers }) => peers.some(({ isConnected }) => isConnected));
+    const isInformed = supporters.some(reachesPeer);
     return isInformed && supporters.filter(({ isSeed }) => isSeed).length > known.pendingSeeds;
 }
 
@@ -139,8 +139,9 @@ export function isSameLocation(one: Location, other: Location | undefined): bool
 function vote(known: Knowledge): Location[] {
     const reports = known.reports.map((report) => withFormerPeers(report, known.witnesses));
     const ballots = votersOf({ ...known, reports }).flatMap((voter) => {
-        // A member without peers counts only if it knows of a later failover.
-        const counts = (member: Report): boolean => hasPeers(member) || epochOf(member) > epochOf(voter);
+        // A member without peers counts only if it knows of a failover that the voter has missed while it was cut off.
+        const counts = (member: Report): boolean =>
+            hasPeers(member) || (!reachesPeer(voter) && epochOf(member) > epochOf(voter));
         const group = reports.filter((other) => other === voter || (counts(other) && isSameGroup(voter, other)));
         return primariesOf(group).map((primary) => ({ ...voter, primary, groupSize: countSentinels(group) }));
     });
@@ -226,6 +227,10 @@ function distinctPrimaries(reports: readonly Report[]): Location[] {
 
 function hasPeers({ peers }: Report): boolean {
     return peers.length > 0;
+}
+
+function reachesPeer({ peers }: Report): boolean {
+    return peers.some(({ isConnected }) => isConnected);
 }
 
 function epochOf({ epoch = 0 }: Report): number {
