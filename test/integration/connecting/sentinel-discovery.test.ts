@@ -237,7 +237,7 @@ suite('Finding the primary through Sentinels', () => {
         const settings = { ...seededBy(sentinel, { host: sentinel.host, port: 1 }), ...APP_USER };
         const error = await assertRejects(openLock(settings), 'CONNECTION_FAILED');
         assert.isTrue(isTransientError(error));
-        assert.match(error.message, /ECONNREFUSED.*another Sentinel has denied access/);
+        assert.match(error.message, /some are unavailable.*WRONGPASS.*see sentinel_credential/);
     });
 
     test('starts no second lookup of a name while the first one hangs', async () => {
