@@ -4,6 +4,7 @@ import type { RedisLock } from '../../src';
 import { waitForWaiters } from '../support/lockState';
 import { connectionSettings, openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
+import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
 import { Cli, runCli, UNREACHABLE_URI, uriOf } from './Cli';
 import type { CliResult } from './Cli';
@@ -435,6 +436,18 @@ suite('redis-lock', () => {
             assert.notInclude(stdout + stderr, APPLICATION_DATA);
             assert.strictEqual(exitCode, 0);
             assert.strictEqual(await server.client.exists('old'), 0);
+        });
+
+        test('--force succeeds if a foreign waiter takes the key at once', async () => {
+            await lock.withLock(null, 'loads-the-scripts', () => undefined);
+            await server.client.set('old', 'stuck-holder', 'PX', 600_000);
+            const proxy = await TcpProxy.start(server.port);
+            // Only the request of the release has the value together with a further argument.
+            proxy.partitionAfter('stuck-holder\r\n$');
+            const release = runCli(['release', 'old', '--force'], { uri: `redis://${proxy.host}:${proxy.port}` });
+            await waitFor(() => server.client.set('old', 'next-holder', 'PX', 600_000, 'NX'), 'OK');
+            proxy.heal();
+            assert.strictEqual((await release).exitCode, 0);
         });
 
         test('--force does not delete a key that is not a string', async () => {

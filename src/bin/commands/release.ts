@@ -72,11 +72,13 @@ async function deleteForeignLock(store: LockStore, key: string, before: StoredLo
         return fail(`Key "${key}" has no expiry, so it is probably data. If it is not, delete it with redis-cli.`);
     }
     const values = valuesOf(before).filter(isForeign);
-    await Promise.all(values.map((value) => store.release(forcedRelease(key, value))));
+    const releases = await Promise.all(values.map((value) => store.release(forcedRelease(key, value))));
     // A release deletes the key only if the key still has the value that `inspect` returned. `inspect` truncates a long
     // value, so a key with a long value is never deleted.
     const after = await store.inspect(key);
-    if (after.holderIds.some(isForeign)) {
+    // After a successful release, a new foreign value belongs to a waiter that has taken over.
+    const isUndeleted = (value: string): boolean => values.includes(value) || !releases.includes(true);
+    if (after.holderIds.filter(isForeign).some(isUndeleted)) {
         return fail(`Key "${key}" was not deleted: its value has changed, or is too large to be a lock.`);
     }
     print(`Deleted the foreign lock "${key}".\n\n${STILL_RUNNING_NOTE}`);
