@@ -442,8 +442,8 @@ suite('redis-lock', () => {
             await lock.withLock(null, 'loads-the-scripts', () => undefined);
             await server.client.set('old', 'stuck-holder', 'PX', 600_000);
             const proxy = await TcpProxy.start(server.port);
-            // Only the request of the release has the value together with a further argument.
-            proxy.partitionAfter('stuck-holder\r\n$');
+            // In the request of the release, the value follows the last key.
+            proxy.partitionAfter(':acquired\r\n$12\r\nstuck-holder');
             const release = runCli(['release', 'old', '--force'], { uri: `redis://${proxy.host}:${proxy.port}` });
             await waitFor(() => server.client.set('old', 'next-holder', 'PX', 600_000, 'NX'), 'OK');
             proxy.heal();
