@@ -438,17 +438,19 @@ suite('redis-lock', () => {
             assert.strictEqual(await server.client.exists('old'), 0);
         });
 
-        test('--force succeeds if a foreign waiter takes the key at once', async () => {
-            await lock.withLock(null, 'loads-the-scripts', () => undefined);
-            await server.client.set('old', 'stuck-holder', 'PX', 600_000);
-            const proxy = await TcpProxy.start(server.port);
-            // In the request of the release, the value follows the last key.
-            proxy.partitionAfter(':acquired\r\n$12\r\nstuck-holder');
-            const release = runCli(['release', 'old', '--force'], { uri: `redis://${proxy.host}:${proxy.port}` });
-            await waitFor(() => server.client.set('old', 'next-holder', 'PX', 600_000, 'NX'), 'OK');
-            proxy.heal();
-            assert.strictEqual((await release).exitCode, 0);
-        });
+        for (const nextValue of ['next-holder', 'stuck-holder']) {
+            test(`--force succeeds if a foreign waiter at once replaces stuck-holder by ${nextValue}`, async () => {
+                await lock.withLock(null, 'loads-the-scripts', () => undefined);
+                await server.client.set('old', 'stuck-holder', 'PX', 600_000);
+                const proxy = await TcpProxy.start(server.port);
+                // In the request of the release, the value follows the last key.
+                proxy.partitionAfter(':acquired\r\n$12\r\nstuck-holder');
+                const release = runCli(['release', 'old', '--force'], { uri: `redis://${proxy.host}:${proxy.port}` });
+                await waitFor(() => server.client.set('old', nextValue, 'PX', 600_000, 'NX'), 'OK');
+                proxy.heal();
+                assert.strictEqual((await release).exitCode, 0);
+            });
+        }
 
         test('--force does not delete a key that is not a string', async () => {
             await server.client.hset('user:1', 'name', APPLICATION_DATA);

@@ -55,7 +55,7 @@ export async function release(store: LockStore, key: string, options: ReleaseOpt
     }
     // Release only the holders that were found above. A new holder that took over during the question keeps its lock.
     await releaseHolders(store, key, ownHolders);
-    return failIfStillBlocked(key, before, await store.inspect(key));
+    return failIfStillBlocked(key, valuesOf(before), await store.inspect(key));
 }
 
 async function releaseHolders(store: LockStore, key: string, holders: readonly LockHolder[]): Promise<void> {
@@ -76,21 +76,23 @@ async function deleteForeignLock(store: LockStore, key: string, before: StoredLo
     // A release deletes the key only if the key still has the value that `inspect` returned. `inspect` truncates a long
     // value, so a key with a long value is never deleted.
     const after = await store.inspect(key);
-    // After a successful release, a new foreign value belongs to a waiter that has taken over.
-    const isUndeleted = (value: string): boolean => values.includes(value) || !releases.includes(true);
+    // A waiter may have taken over since. It can even have the deleted value, because some locks always write the same.
+    const deleted = values.filter((_, index) => releases[index]);
+    const leftovers = valuesOf(before).filter((value) => !deleted.includes(value));
+    const isUndeleted = (value: string): boolean => leftovers.includes(value) || deleted.length === 0;
     if (after.holderIds.filter(isForeign).some(isUndeleted)) {
         return fail(`Key "${key}" was not deleted: its value has changed, or is too large to be a lock.`);
     }
     print(`Deleted the foreign lock "${key}".\n\n${STILL_RUNNING_NOTE}`);
-    return failIfStillBlocked(key, before, after);
+    return failIfStillBlocked(key, leftovers, after);
 }
 
 /**
  * Removing the holders of a Redlock can uncover a value that only some nodes have, and that blocks the key too. A
  * waiter that has taken over is no failure, so only the values from before the release count.
  */
-function failIfStillBlocked(key: string, before: StoredLock, after: StoredLock): number {
-    if (!valuesOf(before).some((value) => after.holderIds.includes(value))) return ExitCode.OK;
+function failIfStillBlocked(key: string, earlierValues: readonly string[], after: StoredLock): number {
+    if (!earlierValues.some((value) => after.holderIds.includes(value))) return ExitCode.OK;
     return fail(`Key "${key}" is still held. Check its remaining holder with "inspect" before you release it again.`);
 }
 
