@@ -2,6 +2,7 @@ import { assert } from 'chai';
 import {
     choosePrimary,
     isConclusive,
+    isPremature,
     mustLeave,
     sentinelsToAsk,
     updateWitnesses,
@@ -25,6 +26,7 @@ function seed(id: string, peers: string, primary: string, epoch = 0): Report {
         isSeed: true,
         primary: at(primary),
         epoch,
+        isDiscovering: false,
         peers: peers.split('').map((letter) => {
             const name = letter.toLowerCase();
             return { id: name, location: at(name), isConnected: letter === name };
@@ -34,6 +36,10 @@ function seed(id: string, peers: string, primary: string, epoch = 0): Report {
 
 function learned(...parameters: Parameters<typeof seed>): Report {
     return { ...seed(...parameters), isSeed: false };
+}
+
+function justReset(id: string, primary: string, epoch = 0): Report {
+    return { ...seed(id, '', primary, epoch), isDiscovering: true };
 }
 
 function withoutId(report: Report): Report {
@@ -209,6 +215,37 @@ const WAITS: Row<boolean>[] = [
     ['the Sentinel that has answered is cut off', true, [seed('a', 'BC', 'old')]],
 ];
 
+const POSTPONEMENTS: Row<boolean>[] = [
+    [
+        'our seeds were just reset, and a stranger has peers',
+        true,
+        [
+            justReset('a', 'ours'),
+            justReset('b', 'ours'),
+            seed('x', 'yz', 'other'),
+            learned('y', 'xz', 'other'),
+            learned('z', 'xy', 'other'),
+        ],
+    ],
+    ['a seed that was just reset could tie the vote', true, [justReset('a', 'ours'), seed('x', 'yz', 'other')]],
+    [
+        'three of five were reset after a failover that the others have missed',
+        true,
+        [...['a', 'b', 'c'].map((id) => justReset(id, 'new', 1)), seed('d', 'ABCe', 'old'), seed('e', 'ABCd', 'old')],
+    ],
+    ['all seeds were just reset, and agree', false, [justReset('a', 'ours'), justReset('b', 'ours')]],
+    ['the new seed is outnumbered', false, [justReset('x', 'other'), seed('a', 'bc', 'ours'), seed('b', 'ac', 'ours')]],
+    ['the new Sentinel is no seed', false, [{ ...justReset('x', 'other'), isSeed: false }, seed('a', 'bc', 'ours')]],
+    ['the other seed has long been without peers', false, [seed('x', '', 'other'), seed('a', 'bc', 'ours')]],
+    ['only a learned Sentinel knows of the failover', false, [seed('a', 'BC', 'old'), learned('b', 'Ac', 'new', 1)]],
+    [
+        'the client returns to its last primary',
+        false,
+        [justReset('x', 'other'), seed('a', 'bc', 'ours', 2)],
+        CONNECTED_BEFORE,
+    ],
+];
+
 suite('The choice of a Sentinel-managed primary', () => {
     for (const [description, expected, reports, others] of CHOICES) {
         test(`is ${expected ?? 'none'} in either order of the seeds if ${description}`, () => {
@@ -233,6 +270,13 @@ suite('The choice of a Sentinel-managed primary', () => {
     for (const [description, expected, reports, others] of WAITS) {
         test(`${expected ? 'waits' : 'does not wait'} for slow Sentinels if ${description}`, () => {
             assert.strictEqual(!isConclusive(knowing(reports, others)), expected);
+        });
+    }
+
+    for (const [description, expected, reports, others] of POSTPONEMENTS) {
+        test(`is ${expected ? 'postponed' : 'not postponed'} if ${description}`, () => {
+            const known = knowing(reports, others);
+            assert.strictEqual(isPremature(known, choosePrimary(known) ?? assert.fail()), expected);
         });
     }
 

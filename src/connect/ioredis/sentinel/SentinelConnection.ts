@@ -4,6 +4,9 @@ import { ignoreRepeatedSocketErrors } from '../clientEvents';
 import type { NodeClient } from '../RedisClient';
 import type { Location, Report } from './primaryPolicy';
 
+/** Sentinels announce themselves every 2 s through their primary, so a new one has heard its peers within this time. */
+const PEER_DISCOVERY_MS = 2500;
+
 /** The part of a report that comes from the Sentinel. */
 export type Answer = Omit<Report, 'location' | 'isSeed'>;
 
@@ -91,7 +94,13 @@ function parseAnswer([address, details, peers = [], id]: Replies): Answer {
             location: toLocation(field(peer, 'ip'), field(peer, 'port')),
             isConnected: !/disconnected|s_down/.test(field(peer, 'flags')),
         })),
+        isDiscovering: peers.length === 0 && details !== undefined && isNew(details),
     };
+}
+
+/** `role-reported-time` starts at 0 when a Sentinel starts, is reset, or is told to monitor a server. */
+function isNew(details: readonly string[]): boolean {
+    return Number.parseInt(field(details, 'role-reported-time')) < PEER_DISCOVERY_MS;
 }
 
 /** Reads a value from a reply in which names and values alternate. */

@@ -37,6 +37,8 @@ export interface Report extends Member {
     readonly epoch: number | undefined;
     /** Empty if the Sentinel is the only one, has just been created or reset, or does not let us read its peers. */
     readonly peers: readonly Peer[];
+    /** Whether the Sentinel has no peers yet, but may find some within seconds, because it was just started or reset. */
+    readonly isDiscovering: boolean;
 }
 
 /** What the client knows about the Sentinels. */
@@ -95,6 +97,21 @@ export function isConclusive(known: Knowledge): boolean {
     const supporters = naming(choosePrimary(known), known.reports);
     const isInformed = supporters.some(reachesPeer);
     return isInformed && supporters.filter(({ isSeed }) => isSeed).length > known.pendingSeeds;
+}
+
+/**
+ * Whether the client must ask again before it connects, because the vote may turn once some seeds have found their peers.
+ * For example, an operator resets all our Sentinels at once. For two seconds, a single stale or foreign Sentinel is then
+ * the only one with peers. A client that followed it might never get the evidence that it needs to leave again.
+ *
+ * A client may always return to its last primary, because these seeds could not have made it leave that server either.
+ */
+export function isPremature(known: Knowledge, choice: Location): boolean {
+    if (naming(choice, known.witnesses).length > 0) return false;
+    const dissenters = known.reports.filter(
+        ({ isSeed, isDiscovering, primary }) => isSeed && isDiscovering && !isSameLocation(primary, choice),
+    );
+    return dissenters.length > 0 && countSentinels(dissenters) >= countSentinels(naming(choice, votersOf(known)));
 }
 
 /**

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { all } from '../../steps';
 import { Group } from '../Group';
+import { NAME } from '../Sentinel';
 import type { World } from '../World';
 import { service, WITH_REPLICAS } from './common';
 import type { Scenarios } from './common';
@@ -11,6 +12,13 @@ export const STRANGERS: Scenarios = {
     'stranger-replicas': { ...WITH_REPLICAS, seeds: service, fault: displaceLearnedSentinel },
     // The stranger has a higher epoch, and two peers that must not add to its vote.
     'stranger-at-seed': { fault: (world) => displaceSeed(world, new Group(7)) },
+    // For a moment, the stranger is the only seed that has peers.
+    'stranger-during-reset': {
+        async fault(world) {
+            await displaceSeed(world, new Group(7));
+            await openDuringReset(world);
+        },
+    },
     // Some Helm charts derive the id from the pod's name, so it is the same in each Kubernetes namespace.
     'stranger-same-ids': {
         async fault(world) {
@@ -56,4 +64,19 @@ async function displaceSeed({ ours, first }: World, other: Group): Promise<void>
     await sleep(1000);
     // The two groups must not have merged.
     await all([ours, other], (group) => group.waitUntilHealthy());
+}
+
+/**
+ * The new clients open just after all our Sentinels have forgotten their peers. The Sentinels could find each other again
+ * at any moment, so their announcements are denied for a second.
+ */
+async function openDuringReset({ ours, clients }: World): Promise<void> {
+    await all(ours.members, (member) => member.call('acl setuser default -publish'));
+    await sleep(200);
+    await all(ours.sentinels, (sentinel) => sentinel.call(`sentinel reset ${NAME}`));
+    const opening = all(clients, (client) => client.tryToOpen());
+    await sleep(1000);
+    await all(ours.sentinels, (sentinel) => sentinel.waitForPeerCount(0));
+    await all(ours.members, (member) => member.call('acl setuser default +publish'));
+    await opening;
 }
