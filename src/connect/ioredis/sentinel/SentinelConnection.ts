@@ -7,6 +7,9 @@ import type { Location, Report } from './primaryPolicy';
 /** Sentinels announce themselves every 2 s through their primary, so a new one has heard its peers within this time. */
 const PEER_DISCOVERY_MS = 2500;
 
+/** A Sentinel dials its primary once a second. If it is not connected after this time, it will find no peers there. */
+const PRIMARY_CONTACT_MS = 1200;
+
 /** The part of a report that comes from the Sentinel. */
 export type Answer = Omit<Report, 'location' | 'isSeed'>;
 
@@ -94,13 +97,14 @@ function parseAnswer([address, details, peers = [], id]: Replies): Answer {
             location: toLocation(field(peer, 'ip'), field(peer, 'port')),
             isConnected: !/disconnected|s_down/.test(field(peer, 'flags')),
         })),
-        isDiscovering: peers.length === 0 && details !== undefined && isNew(details),
+        isDiscovering: peers.length === 0 && details !== undefined && maySoonFindPeers(details),
     };
 }
 
 /** `role-reported-time` starts at 0 when a Sentinel starts, is reset, or is told to monitor a server. */
-function isNew(details: readonly string[]): boolean {
-    return Number.parseInt(field(details, 'role-reported-time')) < PEER_DISCOVERY_MS;
+function maySoonFindPeers(details: readonly string[]): boolean {
+    const ageMs = Number.parseInt(field(details, 'role-reported-time'));
+    return ageMs < (field(details, 'flags').includes('disconnected') ? PRIMARY_CONTACT_MS : PEER_DISCOVERY_MS);
 }
 
 /** Reads a value from a reply in which names and values alternate. */

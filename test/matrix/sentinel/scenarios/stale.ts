@@ -54,6 +54,18 @@ export const STALE: Scenarios = {
             await all([first, second], (sentinel) => sentinel.waitUntilItNames(ours.original));
         },
     },
+    // A Kubernetes operator keeps resetting two Sentinels that find no peers. New clients must not wait for them forever.
+    'reset-loop': {
+        async fault({ ours, first, second }) {
+            const misled = [first, second];
+            await ours.isolate(misled);
+            await all(misled, (sentinel) => sentinel.kill());
+            await all(misled, (sentinel) => sentinel.recreate({ primary: LOCALHOST, epoch: 0 }));
+            await all(misled, (sentinel) => sentinel.waitForPeerCount(0));
+            // The resets go on during the recovery, and end with the scenario's process.
+            setInterval(() => void all(misled, (sentinel) => sentinel.call(`sentinel reset ${NAME}`)), 2000);
+        },
+    },
     // The Sentinels find each other and agree, but their epoch is lower than the one that the clients have seen.
     'template-names-replica': { epoch: 1, ...unnoticed((world) => recreateAll(world, world.ours.replica, 2)) },
     // Our group has never had a failover, so the epochs are equal. But Sentinels without peers are no evidence.
