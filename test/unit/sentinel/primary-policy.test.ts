@@ -25,6 +25,7 @@ function seed(id: string, peers: string, primary: string, epoch = 0): Report {
         location: at(id),
         isSeed: true,
         primary: at(primary),
+        namesReplica: false,
         epoch,
         isDiscovering: false,
         peers: peers.split('').map((letter) => {
@@ -193,6 +194,14 @@ const DEPARTURES: Row<boolean>[] = [
         'all Sentinels have restarted without peers at the same epoch',
         false,
         [seed('x', '', 'dead', 2), seed('y', '', 'dead', 2)],
+    ],
+    [
+        'all Sentinels have restarted at the same epoch, and know that they name a replica',
+        false,
+        [seed('x', 'y', 'replica', 2), seed('y', 'x', 'replica', 2)].map((report) => ({
+            ...report,
+            namesReplica: true,
+        })),
     ],
     ['only a stale member is reachable', false, [seed('c', 'AB', 'replica', 2)], { failedSeeds: 2 }],
     ['only a stranger is reachable', false, [seed('x', 'yz', 'other', 7)], { failedSeeds: 1 }],

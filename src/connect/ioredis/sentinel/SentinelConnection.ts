@@ -97,6 +97,7 @@ function parseAnswer([address, details, peers = [], id]: Replies): Answer {
             location: toLocation(field(peer, 'ip'), field(peer, 'port')),
             isConnected: !/disconnected|s_down/.test(field(peer, 'flags')),
         })),
+        namesReplica: field(details ?? [], 'role-reported') === 'slave',
         isDiscovering: peers.length === 0 && details !== undefined && maySoonFindPeers(details),
     };
 }

@@ -33,6 +33,8 @@ export interface Peer extends Member {
 export interface Report extends Member {
     readonly isSeed: boolean;
     readonly primary: Location;
+    /** Whether the server in `primary` has told the Sentinel that it is in fact a replica. */
+    readonly namesReplica: boolean;
     /** The `config-epoch`, which each failover raises. Undefined if the Sentinel does not let us read it. */
     readonly epoch: number | undefined;
     /** Empty if the Sentinel is the only one, has just been created or reset, or does not let us read its peers. */
@@ -77,7 +79,8 @@ export function choosePrimary(known: Knowledge, failed?: Location): Location | u
  * - Another server wins the vote, and has a higher epoch in the group that named ours.
  * - Another server wins the vote, with a majority of Sentinels that have peers, and at an epoch that is not lower.
  *
- * Sentinels that restart from an old file provide none of these, because they have no peers or a lower epoch.
+ * Sentinels that restart from an old file rarely provide any of these. They have no peers if the file names a dead server,
+ * and do not count for the majority if it names a replica. After a failover, their epoch is also too low.
  *
  * @param replaced the former primary, if a Sentinel has just announced a failover
  */
@@ -206,7 +209,7 @@ function hasHigherEpoch({ reports, witnesses }: Knowledge, rival: Location): boo
  * one draw the client away.
  */
 function hasMajority(known: Knowledge, rival: Location, ours: Location): boolean {
-    const supporters = naming(rival, known.reports).filter(hasPeers);
+    const supporters = naming(rival, known.reports).filter((report) => hasPeers(report) && !report.namesReplica);
     const opponents = countSentinels(naming(ours, known.reports)) + known.failedSeeds + known.pendingSeeds;
     return countSentinels(supporters) > opponents && highestEpoch(supporters) >= highestEpoch(known.witnesses);
 }

@@ -3,6 +3,7 @@ import { CLIENTS, newHost } from '../../network';
 import type { Host } from '../../network';
 import { partition } from '../../privateNetwork';
 import { Relay } from '../../Relay';
+import { Server } from '../../Server';
 import { all } from '../../steps';
 import { NAME } from '../Sentinel';
 import type { World } from '../World';
@@ -67,7 +68,13 @@ export const STALE: Scenarios = {
         },
     },
     // The Sentinels find each other and agree, but their epoch is lower than the one that the clients have seen.
+    'template-names-empty-primary': {
+        epoch: 1,
+        ...unnoticed(async (world) => recreateAll(world, await new Server().start(), 2)),
+    },
     'template-names-replica': { epoch: 1, ...unnoticed((world) => recreateAll(world, world.ours.replica, 2)) },
+    // The epochs are equal, but the Sentinels admit that their server is a replica.
+    'template-names-replica-epoch0': unnoticed((world) => recreateAll(world, world.ours.replica, 2)),
     // Our group has never had a failover, so the epochs are equal. But Sentinels without peers are no evidence.
     'template-names-dead-epoch0': unnoticed((world) => recreateAll(world, LOCALHOST, 0)),
 };
