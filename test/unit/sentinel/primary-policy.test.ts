@@ -126,6 +126,11 @@ const CHOICES: Row<string | undefined>[] = [
         'ours',
         [seed('a', 'bc', 'ours'), seed('b', 'ac', 'ours'), seed('c', '', 'other', 7)],
     ],
+    [
+        'two members have missed a failover, and have forgotten the third in a reset',
+        'new',
+        [seed('a', 'b', 'old'), seed('b', 'a', 'old'), seed('c', 'AB', 'new', 1)],
+    ],
     ['the seed is gone', 'new', [learned('b', 'Ac', 'new', 3)], CONNECTED_BEFORE],
     ['the seed is gone, and the last member was reset', 'new', [learned('b', '', 'new', 3)], CONNECTED_BEFORE],
     [
