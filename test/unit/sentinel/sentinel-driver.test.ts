@@ -1,0 +1,44 @@
+import { assert } from 'chai';
+import { Redis } from 'ioredis';
+import type { Answer, SentinelConnection } from '../../../src/connect/ioredis/sentinel/SentinelConnection';
+import { SentinelDriver } from '../../../src/connect/ioredis/sentinel/SentinelDriver';
+import { afterTest } from '../../support/hooks';
+
+/** Each Sentinel is one letter, which is both its id and its host. One without peers has just been reset. */
+function answer(id: string, peers: string, primary: string): Answer {
+    return {
+        id,
+        primary: { host: primary, port: 1 },
+        namesReplica: false,
+        epoch: 0,
+        peers: peers.split('').map((host) => ({ id: host, location: { host, port: 1 }, isConnected: true })),
+        isDiscovering: peers === '',
+    };
+}
+
+/** A real Sentinel counts as new for only 2.5 s, which a slow machine could miss. These seeds keep their answers. */
+function driverFor(...answers: Answer[]): { driver: SentinelDriver; dialed: string[] } {
+    const dialed: string[] = [];
+    const connect = ({ host }: { host: string }): SentinelConnection => {
+        dialed.push(host);
+        const connection: Partial<SentinelConnection> = {
+            ask: async () => answers.find(({ id }) => id === host) ?? assert.fail('No Sentinel has this address.'),
+            nextFailover: new Promise(() => undefined),
+            close: () => undefined,
+        };
+        return connection as SentinelConnection;
+    };
+    const seeds = answers.map(({ id = '' }) => ({ host: id, port: 1 }));
+    const client = new Redis({ lazyConnect: true });
+    const driver = new SentinelDriver(client, { seeds, learnsPeers: true, connectTimeoutMs: 5000, connect }, 'test');
+    afterTest(() => driver.close());
+    return { driver, dialed };
+}
+
+suite('A Sentinel client whose seeds have just been reset', () => {
+    test('neither follows a stranger nor asks its peers', async () => {
+        const { driver, dialed } = driverFor(answer('a', '', 'ours'), answer('x', 'yz', 'other'));
+        assert.match(await driver.findPrimary().then(({ host }) => host, String), /only just been started or reset/);
+        assert.notInclude(dialed, 'y');
+    });
+});
