@@ -3,6 +3,7 @@ import { Redis } from 'ioredis';
 import type { Answer, SentinelConnection } from '../../../src/connect/ioredis/sentinel/SentinelConnection';
 import { SentinelDriver } from '../../../src/connect/ioredis/sentinel/SentinelDriver';
 import { afterTest } from '../../support/hooks';
+import { realTime, stubTime } from '../../support/stubTime';
 
 /** Each Sentinel is one letter, which is both its id and its host. One without peers has just been reset. */
 function answer(id: string, peers: string, primary: string): Answer {
@@ -40,5 +41,17 @@ suite('A Sentinel client whose seeds have just been reset', () => {
         const { driver, dialed } = driverFor(answer('a', '', 'ours'), answer('x', 'yz', 'other'));
         assert.match(await driver.findPrimary().then(({ host }) => host, String), /only just been started or reset/);
         assert.notInclude(dialed, 'y');
+    });
+
+    test('asks such a seed again after a second, and a seed with peers after 30 s', async () => {
+        const delays: number[] = [];
+        stubTime({
+            startTimer(delay, action) {
+                delays.push(delay);
+                return realTime.startTimer(delay, action);
+            },
+        });
+        await driverFor(answer('a', '', 'ours'), answer('b', 'a', 'ours')).driver.findPrimary();
+        assert.includeMembers(delays, [1000, 30_000]);
     });
 });

@@ -7,7 +7,10 @@ import type { Answer, Failover, SentinelConnection } from './SentinelConnection'
 /** A subscription tells us nothing of new peers or of a silently dropped connection, so we also ask regularly. */
 const REFRESH_INTERVAL_MS = 30_000;
 
-/** How often we ask a Sentinel that denies SUBSCRIBE. A replaced primary can go on granting locks for this long. */
+/**
+ * How often we ask a Sentinel that denies SUBSCRIBE. A replaced primary can go on granting locks for this long. We ask a
+ * Sentinel that is still discovering its peers just as often, because its answer is out of date within seconds.
+ */
 const POLL_INTERVAL_MS = 1000;
 
 const MAX_RETRY_DELAY_MS = 2000;
@@ -88,7 +91,7 @@ export class Sentinel {
         const isPoll = connection === this.#watch;
         if (!isPoll) this.#startWatching(connection);
         if (connection.isSubscribeDenied) this.#refreshIn(POLL_INTERVAL_MS, connection);
-        else this.#refreshIn(REFRESH_INTERVAL_MS);
+        else this.#refreshIn(answer.isDiscovering ? POLL_INTERVAL_MS : REFRESH_INTERVAL_MS);
         this.#setOutcome({ status: 'answered', answer }, isPoll ? replacedPrimary(this.#outcome, answer) : undefined);
     }
 
