@@ -247,6 +247,17 @@ const POSTPONEMENTS: Row<boolean>[] = [
         true,
         [...['a', 'b', 'c'].map((id) => justReset(id, 'new', 1)), seed('d', 'ABCe', 'old'), seed('e', 'ABCd', 'old')],
     ],
+    [
+        'the seed that was just reset will break a tie',
+        true,
+        [
+            seed('x', 'yz', 'other'),
+            seed('y', 'xz', 'other'),
+            seed('a', 'b', 'ours'),
+            seed('b', 'a', 'ours'),
+            justReset('c', 'ours'),
+        ],
+    ],
     ['all seeds were just reset, and agree', false, [justReset('a', 'ours'), justReset('b', 'ours')]],
     ['the new seed is outnumbered', false, [justReset('x', 'other'), seed('a', 'bc', 'ours'), seed('b', 'ac', 'ours')]],
     ['the new Sentinel is no seed', false, [{ ...justReset('x', 'other'), isSeed: false }, seed('a', 'bc', 'ours')]],

@@ -114,7 +114,9 @@ export function isPremature(known: Knowledge, choice: Location): boolean {
     const dissenters = known.reports.filter(
         ({ isSeed, isDiscovering, primary }) => isSeed && isDiscovering && !isSameLocation(primary, choice),
     );
-    return dissenters.length > 0 && countSentinels(dissenters) >= countSentinels(naming(choice, votersOf(known)));
+    const voters = votersOf(known);
+    const support = countSentinels(naming(choice, voters));
+    return dissenters.some(({ primary }) => countSentinels(naming(primary, [...dissenters, ...voters])) >= support);
 }
 
 /**
