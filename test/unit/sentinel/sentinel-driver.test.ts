@@ -3,7 +3,7 @@ import { Redis } from 'ioredis';
 import type { Answer, SentinelConnection } from '../../../src/connect/ioredis/sentinel/SentinelConnection';
 import { SentinelDriver } from '../../../src/connect/ioredis/sentinel/SentinelDriver';
 import { afterTest } from '../../support/hooks';
-import { realTime, stubTime } from '../../support/stubTime';
+import { stubTime } from '../../support/stubTime';
 
 /** Each Sentinel is one letter, which is both its id and its host. One without peers has just been reset. */
 function answer(id: string, peers: string, primary: string): Answer {
@@ -18,12 +18,16 @@ function answer(id: string, peers: string, primary: string): Answer {
 }
 
 /** A real Sentinel counts as new for only 2.5 s, which a slow machine could miss. These seeds keep their answers. */
-function driverFor(...answers: Answer[]): { driver: SentinelDriver; dialed: string[] } {
+function driverFor(...answers: Answer[]): { driver: SentinelDriver; dialed: string[]; silent: Set<string> } {
+    const silent = new Set<string>();
     const dialed: string[] = [];
     const connect = ({ host }: { host: string }): SentinelConnection => {
         dialed.push(host);
         const connection: Partial<SentinelConnection> = {
-            ask: async () => answers.find(({ id }) => id === host) ?? assert.fail('No Sentinel has this address.'),
+            async ask() {
+                if (silent.has(host)) await new Promise(() => undefined);
+                return answers.find(({ id }) => id === host) ?? assert.fail('No Sentinel has this address.');
+            },
             nextFailover: new Promise(() => undefined),
             close: () => undefined,
         };
@@ -33,7 +37,7 @@ function driverFor(...answers: Answer[]): { driver: SentinelDriver; dialed: stri
     const client = new Redis({ lazyConnect: true });
     const driver = new SentinelDriver(client, { seeds, learnsPeers: true, connectTimeoutMs: 5000, connect }, 'test');
     afterTest(() => driver.close());
-    return { driver, dialed };
+    return { driver, dialed, silent };
 }
 
 suite('A Sentinel client whose seeds have just been reset', () => {
@@ -43,15 +47,14 @@ suite('A Sentinel client whose seeds have just been reset', () => {
         assert.notInclude(dialed, 'y');
     });
 
-    test('asks such a seed again after a second, and a seed with peers after 30 s', async () => {
-        const delays: number[] = [];
-        stubTime({
-            startTimer(delay, action) {
-                delays.push(delay);
-                return realTime.startTimer(delay, action);
-            },
-        });
-        await driverFor(answer('a', '', 'ours'), answer('b', 'a', 'ours')).driver.findPrimary();
-        assert.includeMembers(delays, [1000, 30_000]);
+    test('stops waiting for such a seed if it goes silent', async () => {
+        let now = 0;
+        stubTime({ monotonicNow: () => now });
+        const answers = [answer('a', '', 'old'), answer('b', 'c', 'new')];
+        const { driver, silent } = driverFor(...answers);
+        await driver.findPrimary().then(() => assert.fail('The client has not waited.'), String);
+        silent.add('a');
+        now = 8000;
+        assert.strictEqual((await driver.findPrimary()).host, 'new');
     });
 });

@@ -1,5 +1,5 @@
 import { Backoff } from '../../../util/retry';
-import { startTimer, stopTimer } from '../../../util/time';
+import { monotonicNow, startTimer, stopTimer } from '../../../util/time';
 import { isSameLocation } from './primaryPolicy';
 import type { Location } from './primaryPolicy';
 import type { Answer, Failover, SentinelConnection } from './SentinelConnection';
@@ -7,10 +7,7 @@ import type { Answer, Failover, SentinelConnection } from './SentinelConnection'
 /** A subscription tells us nothing of new peers or of a silently dropped connection, so we also ask regularly. */
 const REFRESH_INTERVAL_MS = 30_000;
 
-/**
- * How often we ask a Sentinel that denies SUBSCRIBE. A replaced primary can go on granting locks for this long. We ask a
- * Sentinel that is still discovering its peers just as often, because its answer is out of date within seconds.
- */
+/** How often we ask a Sentinel that denies SUBSCRIBE. A replaced primary can go on granting locks for this long. */
 const POLL_INTERVAL_MS = 1000;
 
 const MAX_RETRY_DELAY_MS = 2000;
@@ -18,7 +15,7 @@ const MAX_RETRY_DELAY_MS = 2000;
 /** The result of the latest attempt to ask a Sentinel. It is `pending` only until the first attempt has ended. */
 export type Outcome =
     | { readonly status: 'pending' }
-    | { readonly status: 'answered'; readonly answer: Answer }
+    | { readonly status: 'answered'; readonly answer: Answer; readonly answeredAt: number }
     | { readonly status: 'failed'; readonly error: unknown };
 
 /** What a {@link Sentinel} needs of its driver. */
@@ -91,8 +88,11 @@ export class Sentinel {
         const isPoll = connection === this.#watch;
         if (!isPoll) this.#startWatching(connection);
         if (connection.isSubscribeDenied) this.#refreshIn(POLL_INTERVAL_MS, connection);
-        else this.#refreshIn(answer.isDiscovering ? POLL_INTERVAL_MS : REFRESH_INTERVAL_MS);
-        this.#setOutcome({ status: 'answered', answer }, isPoll ? replacedPrimary(this.#outcome, answer) : undefined);
+        else this.#refreshIn(REFRESH_INTERVAL_MS);
+        this.#setOutcome(
+            { status: 'answered', answer, answeredAt: monotonicNow() },
+            isPoll ? replacedPrimary(this.#outcome, answer) : undefined,
+        );
     }
 
     #onFailure(connection: SentinelConnection, error: unknown): void {

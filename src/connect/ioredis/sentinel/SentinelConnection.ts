@@ -5,7 +5,7 @@ import type { NodeClient } from '../RedisClient';
 import type { Location, Report } from './primaryPolicy';
 
 /** Sentinels announce themselves every 2 s through their primary, so a new one has heard its peers within this time. */
-const PEER_DISCOVERY_MS = 2500;
+export const PEER_DISCOVERY_MS = 2500;
 
 /** A Sentinel dials its primary once a second. If it is not connected after this time, it will find no peers there. */
 const PRIMARY_CONTACT_MS = 1200;
