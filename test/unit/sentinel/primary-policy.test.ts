@@ -260,6 +260,17 @@ const POSTPONEMENTS: Row<boolean>[] = [
     ],
     ['all seeds were just reset, and agree', false, [justReset('a', 'ours'), justReset('b', 'ours')]],
     ['the new seed is outnumbered', false, [justReset('x', 'other'), seed('a', 'bc', 'ours'), seed('b', 'ac', 'ours')]],
+    [
+        'the new seed agrees only with members that have missed a failover',
+        false,
+        [
+            justReset('a', 'old'),
+            seed('b', 'cDE', 'old'),
+            seed('c', 'bDE', 'old'),
+            seed('d', 'BCe', 'new', 1),
+            seed('e', 'BCd', 'new', 1),
+        ],
+    ],
     ['the new Sentinel is no seed', false, [{ ...justReset('x', 'other'), isSeed: false }, seed('a', 'bc', 'ours')]],
     ['the other seed has long been without peers', false, [seed('x', '', 'other'), seed('a', 'bc', 'ours')]],
     ['only a learned Sentinel knows of the failover', false, [seed('a', 'BC', 'old'), learned('b', 'Ac', 'new', 1)]],

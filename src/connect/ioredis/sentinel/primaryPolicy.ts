@@ -116,7 +116,10 @@ export function isPremature(known: Knowledge, choice: Location): boolean {
     );
     const voters = votersOf(known);
     const support = countSentinels(naming(choice, voters));
-    return dissenters.some(({ primary }) => countSentinels(naming(primary, [...dissenters, ...voters])) >= support);
+    const hasMissedFailover = (voter: Report): boolean =>
+        naming(choice, known.reports).some((other) => isSameGroup(voter, other) && epochOf(other) > epochOf(voter));
+    const futureVoters = [...dissenters, ...voters.filter((voter) => !hasMissedFailover(voter))];
+    return dissenters.some(({ primary }) => countSentinels(naming(primary, futureVoters)) >= support);
 }
 
 /**
