@@ -116,6 +116,7 @@ export function isPremature(known: Knowledge, choice: Location): boolean {
     );
     const voters = votersOf(known);
     const support = countSentinels(naming(choice, voters));
+    // A voter that has missed a failover still names the old primary, but its vote goes to the new one.
     const hasMissedFailover = (voter: Report): boolean =>
         naming(choice, known.reports).some((other) => isSameGroup(voter, other) && epochOf(other) > epochOf(voter));
     const futureVoters = [...dissenters, ...voters.filter((voter) => !hasMissedFailover(voter))];
@@ -174,8 +175,8 @@ function vote(known: Knowledge): Location[] {
 }
 
 /**
- * After SENTINEL RESET, a Sentinel has no peers for a few seconds. If it belongs to our group and still names our
- * primary, it must not lose its vote to a stranger in that time.
+ * After SENTINEL RESET, a Sentinel has no peers for a few seconds, or for as long as the others are down. If it belongs
+ * to our group and still names our primary, it must not lose its vote to a stranger in that time.
  */
 function withFormerPeers(report: Report, witnesses: readonly Report[]): Report {
     if (hasPeers(report)) return report;
