@@ -285,13 +285,15 @@ suite('Redlock', () => {
     });
 
     test('restores the key on a node that lost it, so the lease survives the next failure', async () => {
-        const lock = await open();
+        const lock = await open({ 'options.grace_period': 0, 'options.ttl': 600_000 });
         // Each connection must reconnect to its own node.
         for (const { client } of nodes) await client.call('CLIENT', 'KILL', 'TYPE', 'normal');
         const lease = await lock.acquire(null, 'key');
-        for (const { client } of nodes) await waitFor(() => client.get('key'), lease.holderId);
+        for (const { client } of nodes)
+            await waitFor(() => lease.renew().then(() => client.get('key')), lease.holderId);
         for (const { client } of nodes) {
             await client.del('key');
+            await lease.renew();
             await waitFor(() => client.get('key'), lease.holderId);
         }
         assert.isTrue(await lease.release());
