@@ -46,6 +46,11 @@ export function timeUntil(time: number): number {
     return time === 0 ? 0 : Math.max(0, Math.ceil(time - monotonicNow()));
 }
 
+/** Returns a random time between two limits, so that clients which have started together do not act together. */
+export function randomDelay(min: number, max: number): number {
+    return min + Math.random() * (max - min);
+}
+
 /** Starts a timer that does not keep the process alive. The delay is capped at {@link MAX_TIMER_DELAY_MS}. */
 export function startTimer(delay: number, action: () => void): NodeJS.Timeout {
     return setTimeout(action, Math.min(Math.max(delay, 0), MAX_TIMER_DELAY_MS)).unref();

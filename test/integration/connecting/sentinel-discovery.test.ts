@@ -13,7 +13,7 @@ import { connectionSettings, createLock, openLock } from '../../support/locks';
 import type { Settings } from '../../support/locks';
 import { recordClients } from '../../support/recordClients';
 import { RedisServer } from '../../support/RedisServer';
-import { realTime, stubTime } from '../../support/stubTime';
+import { stubTime } from '../../support/stubTime';
 import { TcpProxy } from '../../support/TcpProxy';
 import { openObservedLock, TelemetryRecorder } from '../../support/telemetry';
 import { waitFor } from '../../support/waitFor';
@@ -27,13 +27,14 @@ const APP_USER = { 'sentinel_credential.username': 'app', 'sentinel_credential.p
 const REQUIRED_PERMISSION = '+sentinel|get-master-addr-by-name';
 const OPTIONAL_QUESTIONS = '+sentinel|master +sentinel|sentinels +sentinel|myid';
 const SUBSCRIPTION = '+subscribe &+switch-master';
+const PATIENT = { 'options.connect_timeout': 60_000 };
 
 /** On a busy machine, a Sentinel of Redis 6.2 can enter TILT mode, and perform no failover for 30 s. */
 const FAILOVER_TIMEOUT_MS = 60_000;
 
-async function startSentinel({ host, port }: Address): Promise<RedisServer> {
+async function startSentinel({ host, port }: Address, directives = ''): Promise<RedisServer> {
     const config = `sentinel monitor locks ${host} ${port} 1\nsentinel down-after-milliseconds locks 60000`;
-    const sentinel = await RedisServer.start(['--sentinel'], config);
+    const sentinel = await RedisServer.start(['--sentinel'], `${config}\n${directives}`);
     await sentinel.client.call('SENTINEL', 'DEBUG', 'tilt-period', '100').catch(String);
     return sentinel;
 }
@@ -64,9 +65,13 @@ async function dropClients({ client }: RedisServer): Promise<void> {
     for (const type of ['normal', 'pubsub']) await client.call('CLIENT', 'KILL', 'TYPE', type);
 }
 
-/** Makes the client ask the Sentinels every 100 ms instead of every 30 s. */
+/** Makes the client replace its connections to the Sentinels every 100 ms instead of every 20 to 30 s. */
 function refreshOften(): void {
-    stubTime({ startTimer: (delay, action) => realTime.startTimer(delay === 30_000 ? 100 : delay, action) });
+    stubTime({ randomDelay: () => 100 });
+}
+
+function refreshNever(): void {
+    stubTime({ randomDelay: () => Infinity });
 }
 
 suite('Finding the primary through Sentinels', () => {
@@ -121,12 +126,67 @@ suite('Finding the primary through Sentinels', () => {
     }
 
     test('polls a Sentinel that denies SUBSCRIBE over its existing connection', async () => {
+        refreshNever();
         await setAppUser(`>secret ${REQUIRED_PERMISSION}`);
         const proxy = await TcpProxy.start(sentinel.port);
-        await openLock({ ...seededBy(proxy), ...APP_USER, 'options.connect_timeout': 60_000 });
+        await openLock({ ...seededBy(proxy), ...APP_USER, ...PATIENT });
         // The log counts how often each of the optional questions has been denied.
         await waitFor(async () => /count,([4-9]|\d\d)/.test(String(await sentinel.client.call('ACL', 'LOG'))));
         assert.strictEqual(proxy.connectionCount, 1);
+    });
+
+    test('asks over its existing connection during an outage, and after a failover', async () => {
+        refreshNever();
+        const proxy = await TcpProxy.start(sentinel.port);
+        const lock = await openLock({ ...seededBy(proxy), ...PATIENT });
+        await failOver();
+        await waitUntilLocksOn(replica, lock);
+        await replica.kill();
+        for (let call = 0; call < 2; call++) await assertRejects(lock.tryAcquire(null, 'key'), 'CONNECTION_FAILED');
+        assert.strictEqual(proxy.connectionCount, 1);
+    });
+
+    test('follows a failover of a Sentinel without RESP3', async () => {
+        sentinel = await startSentinel(primary, 'rename-command hello ""');
+        const lock = await openLock(seededBy(sentinel));
+        await failOver();
+        await waitUntilLocksOn(replica, lock);
+    });
+
+    test('follows a failover although its connection to the Sentinel is half-open', async () => {
+        refreshNever();
+        const dropped = await TcpProxy.start(sentinel.port);
+        const proxy = await TcpProxy.start(dropped.port);
+        const lock = await openLock(seededBy(proxy));
+        dropped.partition();
+        proxy.redirect(sentinel.port);
+        await failOver();
+        await primary.kill();
+        await waitUntilLocksOn(replica, lock);
+    });
+
+    test('does not follow an answer that arrives together with a later failover', async () => {
+        await setAppUser(`>secret ${REQUIRED_PERMISSION} ${SUBSCRIPTION}`);
+        const proxy = await TcpProxy.start(sentinel.port);
+        const lock = await openLock({ ...seededBy(proxy), ...APP_USER, ...PATIENT });
+        await sentinel.client.call('ACL', 'LOG', 'RESET');
+        proxy.partitionAfter('get-master-addr-by-name');
+        await dropClients(primary);
+        // The denial of the optional questions shows that the Sentinel has answered.
+        await waitFor(async () => String(await sentinel.client.call('ACL', 'LOG')));
+        await failOver();
+        proxy.heal();
+        await waitUntilLocksOn(replica, lock);
+    });
+
+    test('opens although its load balancer has first led to a lone Sentinel that names a dead server', async () => {
+        refreshNever();
+        const lone = await startSentinel({ host: primary.host, port: 1 });
+        const proxy = await TcpProxy.start(lone.port);
+        const opening = openLock({ ...seededBy(proxy), ...PATIENT });
+        await waitFor(() => proxy.connectionCount);
+        proxy.redirect(sentinel.port);
+        await waitUntilLocksOn(primary, await opening);
     });
 
     test('follows a failover that it has missed while the Sentinel was unreachable', async () => {
@@ -142,12 +202,12 @@ suite('Finding the primary through Sentinels', () => {
     test('leaves a replaced primary although the Sentinel accepts no new connection', async () => {
         refreshOften();
         const proxy = await TcpProxy.start(sentinel.port);
-        const { events } = await openConnection(seededBy(proxy));
+        const lock = await openLock(seededBy(proxy));
         proxy.redirect(1);
         const { connectionCount } = proxy;
         await waitFor(() => proxy.connectionCount > connectionCount);
         await failOver();
-        await waitFor(() => events.join(), 'lost');
+        await waitUntilLocksOn(replica, lock);
     });
 
     test('moves the subscriber to the new primary', async () => {

@@ -28,7 +28,8 @@ function driverFor(...answers: Answer[]): { driver: SentinelDriver; dialed: stri
                 if (silent.has(host)) await new Promise(() => undefined);
                 return answers.find(({ id }) => id === host) ?? assert.fail('No Sentinel has this address.');
             },
-            nextFailover: new Promise(() => undefined),
+            ended: new Promise(() => undefined),
+            onFailover: () => undefined,
             close: () => undefined,
         };
         return connection as SentinelConnection;

@@ -1,16 +1,28 @@
 import { Backoff } from '../../../util/retry';
-import { monotonicNow, startTimer, stopTimer } from '../../../util/time';
+import { monotonicNow, randomDelay, startTimer, stopTimer, timeUntil } from '../../../util/time';
+import { isAccessDenied } from '../../failures';
 import { isSameLocation } from './primaryPolicy';
 import type { Location } from './primaryPolicy';
 import type { Answer, Failover, SentinelConnection } from './SentinelConnection';
 
-/** A subscription tells us nothing of new peers or of a silently dropped connection, so we also ask regularly. */
-const REFRESH_INTERVAL_MS = 30_000;
+/**
+ * How long we use a connection before we replace it. A subscription tells us nothing of new peers, of a silently dropped
+ * connection, or of a name that leads to another Sentinel by now.
+ */
+const MIN_REFRESH_INTERVAL_MS = 20_000;
+const MAX_REFRESH_INTERVAL_MS = 30_000;
 
 /** How often we ask a Sentinel that denies SUBSCRIBE. A replaced primary can go on granting locks for this long. */
 const POLL_INTERVAL_MS = 1000;
 
 const MAX_RETRY_DELAY_MS = 2000;
+
+/**
+ * After a TLS handshake has timed out, we open no connection for a random time. The limit of that pause doubles with each
+ * further timeout. If all clients retried promptly, their handshakes would keep a busy Sentinel overloaded.
+ */
+const FIRST_PAUSE_LIMIT_MS = 5000;
+const MAX_PAUSE_LIMIT_MS = 20_000;
 
 /** The result of the latest attempt to ask a Sentinel. It is `pending` only until the first attempt has ended. */
 export type Outcome =
@@ -22,21 +34,34 @@ export type Outcome =
 export interface SentinelOwner {
     connect(): SentinelConnection;
     /** @param replaced the former primary, if the Sentinel has announced a failover */
-    onOutcome(outcome: Outcome, replaced?: Location): void;
+    onOutcome(replaced?: Location): void;
+    onAccessDenied(): void;
     onSubscribeDenied(): void;
 }
 
-/** Keeps the answer of the Sentinel at one address up to date, from the first {@link ask} until {@link close}. */
+/**
+ * Keeps the answer of the Sentinel at one address up to date, from the first {@link ask} until {@link close}.
+ *
+ * It asks over the connection that it has whenever it can. A TLS handshake takes milliseconds of a Sentinel's only thread,
+ * so clients that connected for each question could keep the Sentinels from performing a failover.
+ */
 export class Sentinel {
     readonly location: Location;
     readonly #owner: SentinelOwner;
     readonly #backoff = new Backoff(MAX_RETRY_DELAY_MS);
     #outcome: Outcome = { status: 'pending' };
+    #lastFailover: Failover | undefined;
     /** The connection over which we learn of a failover: by its subscription, or by polling. */
     #watch: SentinelConnection | undefined;
-    /** The connection on which we await an answer. */
-    #attempt: { readonly connection: SentinelConnection; readonly done: Promise<void> } | undefined;
-    #timer: NodeJS.Timeout | undefined;
+    /** The question that is in progress on the watch. */
+    #question: Promise<void> | undefined;
+    #questionTimer: NodeJS.Timeout | undefined;
+    /** A new connection, which becomes the watch when it has answered. */
+    #dial: { readonly connection: SentinelConnection; readonly done: Promise<void> } | undefined;
+    #dialTimer: NodeJS.Timeout | undefined;
+    #pauseLimitMs = FIRST_PAUSE_LIMIT_MS;
+    #pausedUntil = 0;
+    #isClosed = false;
 
     constructor(location: Location, owner: SentinelOwner) {
         this.location = location;
@@ -47,91 +72,157 @@ export class Sentinel {
         return this.#outcome;
     }
 
-    /**
-     * Updates {@link outcome} over a new connection, because the address may lead to another Sentinel by now. Closes the
-     * old connection first, which makes room at a Sentinel that has reached `maxclients`. Never rejects.
-     */
-    ask(): Promise<void> {
-        this.#closeWatch();
-        return this.#refresh();
+    /** Updates {@link outcome} over the watch, or over a new connection if that is impossible. Never rejects. */
+    async ask(): Promise<void> {
+        if (this.#watch?.takesQuestions) await (this.#question ??= this.#askOverWatch(this.#watch));
+        // Closing the old connection first makes room at a Sentinel that has reached `maxclients`.
+        else if (this.#mayDial) this.#closeWatch();
+        if (this.#watch === undefined) await this.redial();
+    }
+
+    /** Asks over a new connection, except in the pause after a handshake has timed out. Never rejects. */
+    async redial(): Promise<void> {
+        if (this.#mayDial) await this.#startDial();
     }
 
     close(): void {
-        stopTimer(this.#timer);
+        this.#isClosed = true;
+        stopTimer(this.#dialTimer);
         this.#closeWatch();
-        this.#attempt?.connection.close();
-        this.#attempt = undefined;
+        this.#dial?.connection.close();
+        this.#dial = undefined;
+    }
+
+    get #mayDial(): boolean {
+        return !this.#isClosed && monotonicNow() >= this.#pausedUntil;
+    }
+
+    async #askOverWatch(watch: SentinelConnection): Promise<void> {
+        const knownFailover = this.#lastFailover;
+        const outcome = await outcomeOf(watch);
+        if (watch !== this.#watch) return;
+        this.#question = undefined;
+        if (outcome.status === 'failed') {
+            this.#onWatchEnded();
+        } else if (watch.isSubscribeDenied) {
+            this.#askIn(POLL_INTERVAL_MS);
+            const replaced = replacedPrimary(this.#outcome, outcome.answer);
+            if (replaced !== undefined) this.#lastFailover = { from: replaced, to: outcome.answer.primary };
+            return this.#setOutcome(outcome, replaced);
+        }
+        this.#setOutcome(this.#withFailoverSince(knownFailover, outcome));
     }
 
     /**
-     * Starts an attempt, or joins the one in progress. The watch stays open until a new connection replaces it. So we
-     * still hear of a failover while new connections fail, for example because the password has changed.
-     *
-     * @param existing the connection to use instead of a new one
+     * Opens a new connection, or joins the attempt in progress. The watch stays open until a new connection replaces it.
+     * So we still hear of a failover while new connections fail, for example because the password has changed.
      */
-    #refresh(existing?: SentinelConnection): Promise<void> {
-        if (this.#attempt === undefined) {
-            stopTimer(this.#timer);
-            const connection = existing ?? this.#owner.connect();
-            this.#attempt = { connection, done: this.#askOver(connection) };
+    #startDial(): Promise<void> {
+        if (this.#dial === undefined) {
+            stopTimer(this.#dialTimer);
+            const connection = this.#owner.connect();
+            connection.onFailover((failover) => {
+                if (connection === this.#watch || connection === this.#dial?.connection) this.#onFailover(failover);
+            });
+            this.#dial = { connection, done: this.#askOverNewConnection(connection) };
         }
-        return this.#attempt.done;
+        return this.#dial.done;
     }
 
-    async #askOver(connection: SentinelConnection): Promise<void> {
-        const [result] = await Promise.allSettled([connection.ask()]);
-        if (connection !== this.#attempt?.connection) return;
-        this.#attempt = undefined;
-        if (result.status === 'rejected') return this.#onFailure(connection, result.reason);
-
-        const answer = result.value;
-        const isPoll = connection === this.#watch;
-        if (!isPoll) this.#startWatching(connection);
-        if (connection.isSubscribeDenied) this.#refreshIn(POLL_INTERVAL_MS, connection);
-        else this.#refreshIn(REFRESH_INTERVAL_MS);
-        this.#setOutcome(
-            { status: 'answered', answer, answeredAt: monotonicNow() },
-            isPoll ? replacedPrimary(this.#outcome, answer) : undefined,
-        );
+    async #askOverNewConnection(connection: SentinelConnection): Promise<void> {
+        const knownFailover = this.#lastFailover;
+        const outcome = await outcomeOf(connection);
+        // Polls show a failover only if they use the same connection, so the old connection must cover the time until now.
+        if (this.#watch?.isSubscribeDenied) await (this.#question ??= this.#askOverWatch(this.#watch));
+        if (this.#isClosed) return;
+        this.#dial = undefined;
+        if (outcome.status === 'failed') return this.#onDialFailed(connection, outcome.error);
+        this.#pauseLimitMs = FIRST_PAUSE_LIMIT_MS;
+        this.#startWatching(connection);
+        this.#setOutcome(this.#withFailoverSince(knownFailover, outcome));
     }
 
-    #onFailure(connection: SentinelConnection, error: unknown): void {
-        if (connection === this.#watch) this.#watch = undefined;
+    #onDialFailed(connection: SentinelConnection, error: unknown): void {
+        if (connection.isStalledOnTls) {
+            this.#pausedUntil = monotonicNow() + randomDelay(0, this.#pauseLimitMs);
+            this.#pauseLimitMs = Math.min(2 * this.#pauseLimitMs, MAX_PAUSE_LIMIT_MS);
+        }
         connection.close();
-        this.#refreshIn(this.#backoff.nextDelay());
-        this.#setOutcome({ status: 'failed', error });
+        if (isAccessDenied(error)) this.#owner.onAccessDenied();
+        if (this.#watch?.takesQuestions) {
+            // As long as the Sentinel answers over the watch, a new connection can wait for the next refresh.
+            this.#scheduleRefresh();
+            void this.ask();
+        } else {
+            this.#dialIn(this.#backoff.nextDelay());
+            this.#setOutcome({ status: 'failed', error });
+        }
     }
 
     #startWatching(connection: SentinelConnection): void {
         this.#closeWatch();
         this.#watch = connection;
-        if (connection.isSubscribeDenied) this.#owner.onSubscribeDenied();
-        void connection.nextFailover.then((failover) => connection === this.#watch && this.#onWatchEnded(failover));
+        this.#scheduleRefresh();
+        void connection.ended.then(() => connection === this.#watch && this.#onWatchEnded());
+        if (!connection.isSubscribeDenied) return;
+        this.#owner.onSubscribeDenied();
+        this.#askIn(POLL_INTERVAL_MS);
     }
 
-    /** A watch ends with a failover or with its connection. In both cases, we ask again. */
-    #onWatchEnded(failover: Failover | undefined): void {
+    #onFailover(failover: Failover): void {
+        this.#lastFailover = failover;
+        // The announcement lacks the new epoch.
+        this.#askIn(this.#backoff.nextDelay());
+        this.#setOutcome(afterFailover(this.#outcome, failover), failover.from);
+    }
+
+    /**
+     * Keeps an answer from undoing a failover of which we have heard since we asked. For example, if an answer and a later
+     * announcement arrive in one read, ioredis delivers the announcement first.
+     */
+    #withFailoverSince(knownFailover: Failover | undefined, outcome: Outcome): Outcome {
+        const failover = this.#lastFailover;
+        return failover === undefined || failover === knownFailover ? outcome : afterFailover(outcome, failover);
+    }
+
+    #onWatchEnded(): void {
         this.#closeWatch();
-        if (this.#attempt === undefined) this.#refreshIn(this.#backoff.nextDelay());
-        if (failover !== undefined) this.#setOutcome(afterFailover(this.#outcome, failover), failover.from);
+        if (this.#dial === undefined) this.#dialIn(this.#backoff.nextDelay());
     }
 
-    /** Also abandons a poll that is in progress on the watch. */
+    /** Also abandons the question that is in progress on the watch, and the next one. */
     #closeWatch(): void {
-        if (this.#attempt?.connection === this.#watch) this.#attempt = undefined;
+        stopTimer(this.#questionTimer);
+        this.#question = undefined;
         this.#watch?.close();
         this.#watch = undefined;
     }
 
-    #refreshIn(delayMs: number, existing?: SentinelConnection): void {
-        stopTimer(this.#timer);
-        this.#timer = startTimer(delayMs, () => void this.#refresh(existing));
+    #askIn(delayMs: number): void {
+        stopTimer(this.#questionTimer);
+        this.#questionTimer = startTimer(delayMs, () => void this.ask());
+    }
+
+    #scheduleRefresh(): void {
+        this.#dialIn(randomDelay(MIN_REFRESH_INTERVAL_MS, MAX_REFRESH_INTERVAL_MS));
+    }
+
+    #dialIn(delayMs: number): void {
+        stopTimer(this.#dialTimer);
+        this.#dialTimer = startTimer(Math.max(delayMs, timeUntil(this.#pausedUntil)), () => void this.#startDial());
     }
 
     #setOutcome(outcome: Outcome, replaced?: Location): void {
         this.#outcome = outcome;
-        this.#owner.onOutcome(outcome, replaced);
+        this.#owner.onOutcome(replaced);
     }
+}
+
+function outcomeOf(connection: SentinelConnection): Promise<Exclude<Outcome, { status: 'pending' }>> {
+    return connection.ask().then(
+        (answer) => ({ status: 'answered', answer, answeredAt: monotonicNow() }),
+        (error: unknown) => ({ status: 'failed', error }),
+    );
 }
 
 /**

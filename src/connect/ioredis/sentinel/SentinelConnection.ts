@@ -1,6 +1,6 @@
 import { waitAtMost } from '../../../util/time';
 import { isConnectionClosed, isReplyError, unknownPrimaryError } from '../../failures';
-import { ignoreRepeatedSocketErrors } from '../clientEvents';
+import { hasReachedTlsServer, ignoreRepeatedSocketErrors } from '../clientEvents';
 import type { NodeClient } from '../RedisClient';
 import type { Location, Report } from './primaryPolicy';
 
@@ -23,13 +23,14 @@ type Replies = [address: [host: string, port: string] | null, details?: string[]
 
 /** One connection to a Sentinel. It sends the questions about one primary, and parses the replies and announcements. */
 export class SentinelConnection {
-    /** Resolves to the first failover that the Sentinel announces, or to undefined if the connection ends before that. */
-    readonly nextFailover: Promise<Failover | undefined>;
+    /** Resolves when the connection has ended. */
+    readonly ended: Promise<void>;
     readonly #client: NodeClient;
     readonly #name: string;
     readonly #timeoutMs: number;
     #socketError: Error | undefined;
     #isSubscribeDenied = false;
+    #isStalledOnTls = false;
 
     /**
      * @param client a client that connects with its first request, and never reconnects
@@ -41,24 +42,34 @@ export class SentinelConnection {
         this.#timeoutMs = timeoutMs;
         ignoreRepeatedSocketErrors(client);
         client.on('error', (error: Error) => (this.#socketError ??= error));
-        this.nextFailover = new Promise((resolve) => {
-            client.on('end', () => resolve(undefined));
-            client.on('message', (_channel: string, message: string) => {
-                const [, subject, oldHost, oldPort, newHost, newPort] =
-                    /^(.*) (.*) (.*) (.*) (.*)$/.exec(message) ?? [];
-                if (subject === name) resolve({ from: toLocation(oldHost, oldPort), to: toLocation(newHost, newPort) });
-            });
-        });
+        this.ended = new Promise((resolve) => void client.on('end', resolve));
+    }
+
+    /** False if the connection is subscribed, and the Sentinel lacks RESP3. */
+    get takesQuestions(): boolean {
+        return this.#client.mode === 'normal';
+    }
+
+    /** Whether the Sentinel's host has accepted a connection for TLS, but the Sentinel has not answered in time. */
+    get isStalledOnTls(): boolean {
+        return this.#isStalledOnTls;
     }
 
     get isSubscribeDenied(): boolean {
         return this.#isSubscribeDenied;
     }
 
+    /** Calls the listener for each failover of our primary that the Sentinel announces. */
+    onFailover(listener: (failover: Failover) => void): void {
+        this.#client.on('message', (_channel: string, message: string) => {
+            const [, name, oldHost, oldPort, newHost, newPort] = /^(.*) (.*) (.*) (.*) (.*)$/.exec(message) ?? [];
+            if (name === this.#name) listener({ from: toLocation(oldHost, oldPort), to: toLocation(newHost, newPort) });
+        });
+    }
+
     /**
      * Sends the questions and SUBSCRIBE in a single write, so that no failover can fall between the answer and the
-     * subscription. A subscribed connection takes no further questions, so call this method again only if
-     * {@link isSubscribeDenied} is true.
+     * subscription. Call this method again only if {@link takesQuestions} is true.
      *
      * Only the primary's address is required, because an ACL may deny the other commands.
      */
@@ -73,6 +84,7 @@ export class SentinelConnection {
             .call('sentinel', 'myid');
         if (!this.#isSubscribeDenied) pipeline.subscribe('+switch-master');
         const results = await waitAtMost(pipeline.exec(), this.#timeoutMs);
+        this.#isStalledOnTls = !results && hasReachedTlsServer(this.#client);
         if (!results) throw new Error(`no reply within ${this.#timeoutMs} ms`);
         const errors = results.map(([error]) => error);
         const error = errors[0] ?? errors.find((other) => other !== null && !isReplyError(other));

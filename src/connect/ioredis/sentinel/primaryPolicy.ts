@@ -255,7 +255,7 @@ function hasPeers({ peers }: Report): boolean {
     return peers.length > 0;
 }
 
-function reachesPeer({ peers }: Report): boolean {
+export function reachesPeer({ peers }: Pick<Report, 'peers'>): boolean {
     return peers.some(({ isConnected }) => isConnected);
 }
 
