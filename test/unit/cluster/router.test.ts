@@ -240,7 +240,63 @@ suite('The slot router', () => {
         });
     });
 
+    suite('while the Cluster is down', () => {
+        /** The spare is the replica of the first primary, which dies. */
+        async function loseFirstPrimary(redialDelayMs: number, timeoutMs?: number): Promise<void> {
+            stubTime({ randomDelay: () => redialDelayMs });
+            announce([first, spare], [second]);
+            await open([service], timeoutMs);
+            service.connectionAttempts = 0;
+            reportDown(...network.nodes);
+            first.kill();
+            await run();
+        }
+
+        test('connects once to each node and seed, and disconnects after the failover', async () => {
+            await loseFirstPrimary(NEVER_MS);
+            await waitForQuestions(service, 3);
+            assert.deepEqual([spare.connectionAttempts, service.connectionAttempts], [1, 1]);
+            // The primary to which the client is connected stays down, as it does in a minority.
+            announce([spare], [second]);
+            spare.replies['cluster info'] = 'cluster_state:ok';
+            await waitFor(ownerOfKey, spare.host);
+            await waitFor(() => spare.connections.size + service.connections.size, 0);
+        });
+
+        test('replaces its connection to a seed after a while, but not that to a node', async () => {
+            await loseFirstPrimary(0);
+            await waitFor(() => service.connectionAttempts > 2);
+            assert.strictEqual(spare.connectionAttempts, 1);
+            await waitFor(() => service.connections.size, 1);
+        });
+
+        test('replaces a connection that has gone silent', async () => {
+            spare.usesTls = true;
+            await loseFirstPrimary(NEVER_MS, 200);
+            await waitForQuestions(spare, 2);
+            for (const connection of spare.connections) connection.isDropped = true;
+            await waitForQuestions(spare, 1);
+        });
+
+        test('leaves a node alone after its TLS handshake has timed out', async () => {
+            spare.usesTls = true;
+            const outage = loseFirstPrimary(NEVER_MS, 200);
+            spare.replies[SLOTS] = SILENCE;
+            await outage;
+            await waitForQuestions(service, 4);
+            assert.strictEqual(spare.connectionAttempts, 1);
+        });
+    });
+
     suite('in an outage', () => {
+        test('keeps asking one healthy primary over one connection until the failover', async () => {
+            announce([first], [spare], [second]);
+            await open();
+            second.kill();
+            await waitFor(() => first.countOf(SLOTS) + spare.countOf(SLOTS) > 3);
+            assert.strictEqual(first.connectionAttempts + spare.connectionAttempts, 1);
+        });
+
         test('fails a request, without an unhandled rejection, if the target of its ASK reply dies', async () => {
             await open();
             first.replies['eval'] = redirection('ASK', spare);

@@ -16,6 +16,8 @@ export interface Refreshable {
     readonly hasFailedPrimary: boolean;
     /** Asks a few nodes for the slot map. Never rejects. */
     runRound(): Promise<void>;
+    /** No further round is due, until somebody requests one. */
+    onRoundsEnded(): void;
 }
 
 /**
@@ -69,5 +71,6 @@ export class RefreshLoop {
             await sleep(MIN_ROUND_INTERVAL_MS, signal);
         }
         this.#isRunning = false;
+        topology.onRoundsEnded();
     }
 }
