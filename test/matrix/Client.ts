@@ -131,10 +131,10 @@ export class Client {
     }
 
     /** Sets `recoveryMs` to the time until the first of several successful rounds in a row, if there is one. */
-    async recover(): Promise<void> {
+    async recover(patienceMs = PATIENCE_MS): Promise<void> {
         const startedAt = performance.now();
         let successes: number[] = [];
-        while (successes.length > 0 || performance.now() - startedAt < PATIENCE_MS) {
+        while (successes.length > 0 || performance.now() - startedAt < patienceMs) {
             if (this.activity === 'new') await this.tryToOpen();
             successes = (await this.#works(0)) ? [...successes, performance.now() - startedAt] : [];
             if (successes.length === ROUNDS_TO_RECOVER) break;

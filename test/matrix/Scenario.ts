@@ -21,10 +21,14 @@ export interface Scenario<World extends Stage> {
     /**
      * Injects the fault, and does what our deployment needs to become healthy again. Each step must throw unless it has
      * taken effect. A sleep only sets how long the clients are exposed to a state.
+     *
+     * @returns the violations, if the scenario checks the clients during the fault
      */
-    fault(world: World): Promise<void>;
+    fault(world: World): Promise<string[] | void>;
     /** Checks additional requirements after the recovery, and returns the violations. `control` is a new client. */
     check?(world: World, control: Client): Promise<string[]>;
+    /** How much longer than usual the clients may take to recover. They are exercised, and judged, in that time too. */
+    readonly extraPatienceMs?: number;
     /** A limit on the connections per second and client while `fault` runs. */
     readonly maxFaultConnectRate?: number;
     /** For how long after {@link Stage.replacedAt} a client may be granted a guard key. By default, it never may. */

@@ -22,8 +22,14 @@ export interface Address extends Host {
 export const CLIENTS: Host = { host: '127.0.0.1' };
 const HARNESS: Host = { host: '127.0.0.2' };
 
+/** A connection attempt of a lock client. Its host can be a name. */
+interface Connect extends Host {
+    readonly time: number;
+    closedAt?: number;
+}
+
 /** The connection attempts since `recordConnects`. */
-export const connects: { readonly time: number; isClosed: boolean }[] = [];
+export const connects: Connect[] = [];
 
 // oxlint-disable-next-line typescript/unbound-method -- it is applied to the right receiver below
 const { connect } = Socket.prototype;
@@ -37,9 +43,9 @@ export function newHost(): string {
 /** Starts to record this process's connection attempts, except those made through `dial`. */
 export function recordConnects(): void {
     Socket.prototype.connect = function (this: Socket, ...args: unknown[]): Socket {
-        const attempt = { time: performance.now(), isClosed: false };
+        const attempt: Connect = { host: (args.flat()[0] as Host).host, time: performance.now() };
         connects.push(attempt);
-        this.once('close', () => (attempt.isClosed = true));
+        this.once('close', () => (attempt.closedAt = performance.now()));
         return Reflect.apply(connect, this, args);
     };
 }

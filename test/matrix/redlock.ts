@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { checkAftermath } from './checks';
+import { checkAftermath, checkDials } from './checks';
 import type { Client, ClientOptions } from './Client';
 import { newHost } from './network';
 import { pointName } from './privateNetwork';
@@ -13,7 +13,7 @@ const OPTIONS: ClientOptions = { lockOptions: { topology: 'redlock', grace_perio
 
 /** Three independent nodes, which the clients know by their host names. */
 export class RedlockWorld implements Stage {
-    readonly nodes = [new Server(), new Server(), new Server()];
+    readonly nodes = [new Server(), new Server(), new Server()] as const;
     readonly clients = createClients(this.updateNames(), OPTIONS);
 
     static async start(): Promise<RedlockWorld> {
@@ -38,6 +38,18 @@ export class RedlockWorld implements Stage {
 }
 
 export const REDLOCK_SCENARIOS: Readonly<Record<string, Scenario<RedlockWorld>>> = {
+    'few-dials': {
+        async fault(world) {
+            const [first] = world.nodes;
+            await first.call('save');
+            const startedAt = performance.now();
+            await first.kill();
+            await sleep(8000);
+            const violations = checkDials(world.clients, world.updateNames().slice(1), startedAt);
+            await first.start();
+            return violations;
+        },
+    },
     'new-addresses': {
         async fault(world) {
             for (const node of world.nodes) {

@@ -37,7 +37,7 @@ async function runScenario(entry: Entry): Promise<Result> {
     await world.assertIntact?.();
 
     const faultAt = performance.now();
-    await scenario.fault(world);
+    const violations = (await scenario.fault(world)) ?? [];
     await world.heal?.();
     healed.abort();
     const healedAt = performance.now();
@@ -46,14 +46,15 @@ async function runScenario(entry: Entry): Promise<Result> {
         for (const client of clients) client.admitOverlap(replacedAt, scenario.maxOverlapMs);
     }
 
-    const recovery = all(clients, (client) => client.recover().then(() => client.drain()));
-    await Promise.race([Promise.all([traffic, recovery]), sleep(RECOVERY_TIMEOUT_MS)]);
+    const { extraPatienceMs = 0 } = scenario;
+    const recovery = all(clients, (client) => client.recover(PATIENCE_MS + extraPatienceMs).then(() => client.drain()));
+    await Promise.race([Promise.all([traffic, recovery]), sleep(RECOVERY_TIMEOUT_MS + extraPatienceMs)]);
     const result = judge(world, connectRates(clients.length, faultAt, healedAt), scenario.maxFaultConnectRate);
 
     // The verdicts mean nothing unless the deployment serves a new client, and still has its guard keys.
     const control = world.createControl();
     await control.open();
-    const violations = (await scenario.check?.(world, control)) ?? [];
+    violations.push(...((await scenario.check?.(world, control)) ?? []));
     if (result.status === 'ok') violations.push(...((await world.check?.(control)) ?? []));
     violations.push(...warnings);
     if (violations.length === 0) return result;

@@ -1,8 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { checkDials } from '../../checks';
 import { TAGS } from '../../keys';
 import { all, until } from '../../steps';
 import { allNodes, allPrimaries, firstPrimary } from './common';
 import type { Scenarios } from './Scenario';
+
+/** The least time for which a client keeps its connection to a seed while it searches for a slot map. */
+const SEED_REDIAL_MS = 4000;
 
 /** Nodes fail or refuse the clients, and keep their addresses. */
 export const OUTAGES: Scenarios = {
@@ -37,6 +41,24 @@ export const OUTAGES: Scenarios = {
             await second.waitForState('fail');
             await sleep(1500);
             await first.start();
+        },
+    },
+    // The third primary has no replica, so the Cluster stays down, as it does during a slow election.
+    'few-dials': {
+        replicas: 2,
+        activity: 'busy',
+        async fault({ ours, clients, service, first, third }) {
+            const startedAt = performance.now();
+            await third.kill();
+            await first.waitForState('fail');
+            await sleep(10_000);
+            const replicas = ours.replicas.map(({ host }) => host);
+            const violations = [
+                ...checkDials(clients, replicas, startedAt),
+                ...checkDials(clients, [service.host, first.host, ours.primary(1).host], startedAt, SEED_REDIAL_MS),
+            ];
+            await third.start();
+            return violations;
         },
     },
     'primary-frozen': {

@@ -1,9 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { checkDials, SENTINEL_REFRESH_MS } from '../../checks';
 import { all, until } from '../../steps';
+import { OLD_CLIENTS } from '../../unsharded';
 import { NAME } from '../Sentinel';
 import type { Scenarios } from './common';
 
-/** For a while, no Sentinel names a primary. The failed attempts must neither end a client, nor leave listeners behind. */
+/** For a while, no Sentinel names a working primary. The failed attempts must neither end a client, nor leave listeners behind. */
 export const OUTAGES: Scenarios = {
     'long-without-primary': {
         mayLoseLease: true,
@@ -14,6 +16,17 @@ export const OUTAGES: Scenarios = {
             await until('a call has failed', () => clients.some(({ errors }) => errors.length > 0));
             await all(ours.sentinels, (sentinel) => sentinel.monitor(ours.primary));
             await ours.waitUntilHealthy();
+        },
+    },
+    'few-dials': {
+        activities: OLD_CLIENTS,
+        async fault({ ours, clients }) {
+            await all(ours.sentinels, (sentinel) => sentinel.call(`sentinel set ${NAME} down-after-milliseconds 8000`));
+            const startedAt = performance.now();
+            await ours.original.kill();
+            await ours.waitForFailover();
+            const hosts = ours.sentinels.map(({ host }) => host);
+            return checkDials(clients, hosts, startedAt, SENTINEL_REFRESH_MS);
         },
     },
     full: {

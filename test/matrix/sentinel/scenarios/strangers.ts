@@ -31,6 +31,8 @@ export const STRANGERS: Scenarios = {
     'rebuilt-sentinels-left': {
         seeds: service,
         epoch: 5,
+        // A client finds the new group only when it replaces its connection to the seed.
+        extraPatienceMs: 30_000,
         mayLoseLease: true,
         async fault(world) {
             const old = world.ours;
