@@ -16,6 +16,7 @@ import type { Settings } from '../../support/locks';
 import { recordClients } from '../../support/recordClients';
 import { RedisServer } from '../../support/RedisServer';
 import { assertRejects } from '../../support/assertRejects';
+import { TcpProxy } from '../../support/TcpProxy';
 import { openObservedLock, TelemetryRecorder } from '../../support/telemetry';
 import { waitFor } from '../../support/waitFor';
 
@@ -261,6 +262,23 @@ suite('TLS', () => {
             await (await openLock({}, client)).checkHealth(null);
         });
     }
+
+    test("an application's Cluster reaches its seed at tls.host, also during an outage", async () => {
+        const [cert, key] = ['cert', 'key'].map((name) => readFileSync(String(settings[`options.tls.${name}`])));
+        const port = Number(clusterSettings['connection.port']);
+        const [seed, node] = await Promise.all([TcpProxy.start(port), TcpProxy.start(port)]);
+        const client = new Cluster([{ host: 'seed.invalid', port: seed.port }], {
+            lazyConnect: true,
+            dnsLookup: (name, done) => done(null, name),
+            natMap: () => ({ host: node.host, port: node.port }),
+            redisOptions: { tls: { ca: cert, cert, key, host: seed.host, servername: 'redis.example' } },
+        });
+        await openLock({}, client);
+        const { connectionCount } = seed;
+        node.redirect(1);
+        node.disconnect();
+        await waitFor(() => seed.connectionCount > connectionCount);
+    });
 
     test('open suggests TLS when a plain connection reaches a TLS port', async () => {
         const plain = { 'connection.port': settings['connection.port'] ?? 0, 'options.connect_timeout': 500 };
