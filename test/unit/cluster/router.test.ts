@@ -4,6 +4,7 @@ import type { Fault } from '../../../src/connect/ioredis/clientEvents';
 import { ClusterDriver } from '../../../src/connect/ioredis/cluster/ClusterDriver';
 import { Dialer } from '../../../src/connect/ioredis/cluster/Dialer';
 import { hashSlotOf } from '../../../src/connect/ioredis/cluster/hashSlots';
+import { MIN_ROUND_INTERVAL_MS } from '../../../src/connect/ioredis/cluster/RefreshLoop';
 import { isTransientError } from '../../../src';
 import { afterTest } from '../../support/hooks';
 import { realTime, stubTime } from '../../support/stubTime';
@@ -295,6 +296,19 @@ suite('The slot router', () => {
             second.kill();
             await waitFor(() => first.countOf(SLOTS) + spare.countOf(SLOTS) > 3);
             assert.strictEqual(first.connectionAttempts + spare.connectionAttempts, 1);
+        });
+
+        test('knows the successor by the time that the first request to a moved primary fails', async () => {
+            // Only the head start of a silent node ends, so the test does not depend on the speed of the machine.
+            stubTime({ waitAtMost: (promise, limit) => (limit > 200 ? promise : realTime.waitAtMost(promise, limit)) });
+            await open();
+            // The pause after the first round began earlier, so it ends first.
+            await realTime.sleep(MIN_ROUND_INTERVAL_MS);
+            announce([spare], [second]);
+            second.replies[SLOTS] = SILENCE;
+            first.kill();
+            await run();
+            assert.strictEqual(ownerOfKey(), spare.host);
         });
 
         test('fails a request, without an unhandled rejection, if the target of its ASK reply dies', async () => {
