@@ -80,8 +80,9 @@ export class ConnectionObserver implements StoreListener {
     onReconnectFailed(address: string, cause: Error): void {
         const [reported, reason] = [this.#reportedCauses.get(address), reasonOf(cause)];
         if (reported === undefined) return this.#beginOutage(address, cause);
-        if (reported.has(reason) || reported.size >= MAX_CAUSES_PER_OUTAGE || isUnexplainedDisconnect(cause)) return;
-        reported.add(reason);
+        const entry = this.#entryFor(address, cause);
+        if (reported.has(entry) || reported.size >= MAX_CAUSES_PER_OUTAGE || isUnexplainedDisconnect(cause)) return;
+        reported.add(entry);
         const message = 'Cannot reconnect to Redis at %s: %s';
         this.#reportIfOpened(() => this.#session.telemetry.log('warn', null, message, this.#nameOf(address), reason));
     }
@@ -127,8 +128,13 @@ export class ConnectionObserver implements StoreListener {
         return this.#session.store?.currentAddressOf?.(address) ?? address;
     }
 
+    /** A timeout names no server, so it must be logged again if the client has turned to another primary. */
+    #entryFor(address: string, cause: Error): string {
+        return `${this.#nameOf(address)}: ${reasonOf(cause)}`;
+    }
+
     #beginOutage(address: string, cause: Error): void {
-        this.#reportedCauses.set(address, new Set([reasonOf(cause)]));
+        this.#reportedCauses.set(address, new Set([this.#entryFor(address, cause)]));
         this.#reportIfOpened(() => this.#session.telemetry.connectionLost(this.#nameOf(address), cause));
         this.#session.onConnectionChange();
     }

@@ -267,6 +267,19 @@ suite('Finding the primary through Sentinels', () => {
         await waitFor(() => subscriberCount(sentinel), 1);
     });
 
+    test('logs the address of each primary that does not answer', async () => {
+        const recorder = new TelemetryRecorder();
+        await openObservedLock(recorder, { ...seededBy(sentinel), 'options.command_timeout': 500 });
+        await primary.kill();
+        for (const silent of [await TcpProxy.start(1), await TcpProxy.start(1)]) {
+            silent.partition();
+            await sentinel.client.call('SENTINEL', 'REMOVE', 'locks');
+            await sentinel.client.call('SENTINEL', 'MONITOR', 'locks', silent.host, silent.port, 1);
+            const warning = new RegExp(`^warn .*\\(primary ${silent.host}:${silent.port}\\): no reply`);
+            await waitFor(() => recorder.linesMatching(warning).length);
+        }
+    });
+
     test('reports a missing primary as a transient error with the name and the cause', async () => {
         const lock = await openLock(seededBy(sentinel, { host: sentinel.host, port: 1 }));
         await sentinel.client.call('SENTINEL', 'REMOVE', 'locks');
@@ -342,6 +355,12 @@ suite('Finding the primary through Sentinels', () => {
             await failOver();
             await waitUntilLocksOn(replica, lock);
             assert.isAbove(gateway.connectionCount, 1);
+        });
+
+        test('names the address to which natMap has led in an error', async () => {
+            const { host, port } = await RedisServer.start(['--requirepass', 'secret']);
+            const opening = openLock({}, applicationClient(sentinel, { natMap: () => ({ host, port }) }));
+            assert.include((await assertRejects(opening, 'SERVER_REFUSED')).message, `(primary ${host}:${port})`);
         });
 
         test('asks only the seeds with updateSentinels: false', async () => {

@@ -182,7 +182,7 @@ suite('Connection telemetry', () => {
             await primary.kill();
             await assertRejects(lock.tryAcquire(null, 'key'), 'CONNECTION_FAILED');
             await primary.restart();
-            await assertOutagesReported(`"locks" via Sentinel ${addressOf(sentinel)}`);
+            await assertOutagesReported(`"locks" via Sentinel ${addressOf(sentinel)} (primary ${addressOf(primary)})`);
         });
 
         test("logs the topology of an application's client", async () => {

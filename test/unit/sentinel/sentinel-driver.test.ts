@@ -36,7 +36,11 @@ function driverFor(...answers: Answer[]): { driver: SentinelDriver; dialed: stri
     };
     const seeds = answers.map(({ id = '' }) => ({ host: id, port: 1 }));
     const client = new Redis({ lazyConnect: true });
-    const driver = new SentinelDriver(client, { seeds, learnsPeers: true, connectTimeoutMs: 5000, connect }, 'test');
+    const driver = new SentinelDriver(
+        client,
+        { seeds, learnsPeers: true, connectTimeoutMs: 5000, translate: (location) => location, connect },
+        'test',
+    );
     afterTest(() => driver.close());
     return { driver, dialed, silent };
 }
