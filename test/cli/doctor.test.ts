@@ -3,6 +3,7 @@ import type { Finding } from '../../src/bin/diagnostics/Finding';
 import { RedisServer } from '../support/RedisServer';
 import { ReplicatedPair } from '../support/ReplicatedPair';
 import { TcpProxy } from '../support/TcpProxy';
+import { waitFor } from '../support/waitFor';
 import { runCli, UNREACHABLE_URI, uriOf, writeConfig } from './Cli';
 import type { CliOptions } from './Cli';
 
@@ -24,6 +25,22 @@ function diagnoseConfig(lock: object): Promise<Finding[]> {
 function report(findings: readonly Finding[], name: string): string {
     const selected = findings.filter(({ check }) => check === name);
     return selected.map(({ status, message, remedy = '' }) => `${status}: ${message} ${remedy}`).join('\n');
+}
+
+type Address = { readonly host: string; readonly port: number };
+
+const addressOf = ({ host, port }: Address): string => `${host}:${port}`;
+
+function startSentinel({ host, port }: Address, epoch = 0): Promise<RedisServer> {
+    const config = `sentinel monitor locks ${host} ${port} 2\nsentinel config-epoch locks ${epoch}`;
+    return RedisServer.start(['--sentinel'], config);
+}
+
+function diagnoseSentinels(...seeds: Address[]): Promise<Finding[]> {
+    return diagnoseConfig({
+        connections: seeds.map(({ host, port }) => ({ host, port })),
+        options: { topology: 'sentinel', sentinel_name: 'locks' },
+    });
 }
 
 suite('redis-lock doctor', () => {
@@ -95,6 +112,46 @@ suite('redis-lock doctor', () => {
         });
         assert.lengthOf(findings, 1);
         assert.match(report(findings, 'connection'), /^error: .* is unavailable/);
+    });
+
+    suite('with Sentinel', () => {
+        test('lists each Sentinel once, and warns of a dead one that is no seed', async () => {
+            const primary = await RedisServer.start();
+            const [seed, peer, dead] = await Promise.all([
+                startSentinel(primary),
+                startSentinel(primary),
+                startSentinel(primary),
+            ]);
+            await waitFor(async () => (await seed.client.info('sentinel')).includes('sentinels=3'));
+            await dead.kill();
+            const alias = await TcpProxy.start(peer.port);
+            const findings = await diagnoseSentinels(seed, alias);
+            assert.deepEqual(
+                report(findings, 'sentinels')
+                    .split('\n')
+                    .map((line) => line.trim()),
+                [
+                    `ok: The Sentinel at ${addressOf(seed)} names the primary ${addressOf(primary)}, at epoch 0.`,
+                    `ok: The Sentinel at ${addressOf(alias)} names the primary ${addressOf(primary)}, at epoch 0.`,
+                    `warning: The Sentinel at ${addressOf(dead)} names no primary: connect ECONNREFUSED ${addressOf(dead)}`,
+                ],
+            );
+        });
+
+        test('shows a disagreement and a silent Sentinel, although it cannot connect to a primary', async () => {
+            const [first, second] = [
+                { host: '127.0.0.1', port: 1 },
+                { host: '127.0.0.1', port: 2 },
+            ];
+            const seeds = await Promise.all([startSentinel(first), startSentinel(second, 7), startSentinel(first)]);
+            seeds[2].pause();
+            const findings = await diagnoseSentinels(...seeds);
+            assert.match(report(findings, 'connection'), /^error: /);
+            assert.match(
+                report(findings, 'sentinels'),
+                /^ok: .*:1, at epoch 0.*\nok: .*:2, at epoch 7.*\nwarning: .*no reply.*\nwarning: .*different primaries/,
+            );
+        });
     });
 
     suite('with a restricted ACL user', () => {

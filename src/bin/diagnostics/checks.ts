@@ -10,6 +10,7 @@ const UNSEEN_CLOCKS = 'This check cannot see the clocks of replicas or other nod
 /** The checks by name, in the order of the report. A check that has nothing to judge returns no verdict. */
 const CHECKS: Record<string, (observations: Observations) => Verdict[]> = {
     connection: checkConnections,
+    sentinels: checkSentinels,
     locking: checkLocking,
     notifications: checkNotifications,
     clock: checkClock,
@@ -30,6 +31,26 @@ function checkConnections({ connections, settings }: Observations): Verdict[] {
             ? ok(`Connected to ${connection.address} (${settings.topology}).`)
             : error(connection.reason),
     );
+}
+
+function checkSentinels({ sentinels }: Observations): Verdict[] {
+    const verdicts = sentinels.map((sentinel) => {
+        const subject = `The Sentinel at ${sentinel.address}`;
+        if (sentinel.status === 'failed') return warning(`${subject} names no primary: ${sentinel.reason}`);
+        const epoch = sentinel.epoch === undefined ? 'and hides its epoch' : `at epoch ${sentinel.epoch}`;
+        return ok(`${subject} names the primary ${sentinel.primary}, ${epoch}.`);
+    });
+    const primaries = new Set(
+        sentinels.flatMap((sentinel) => (sentinel.status === 'answered' ? [sentinel.primary] : [])),
+    );
+    if (primaries.size <= 1) return verdicts;
+    return [
+        ...verdicts,
+        warning(
+            `The Sentinels name different primaries: ${[...primaries].join(', ')}.`,
+            'Unless a failover is in progress, stop or repair the Sentinels that name the wrong server.',
+        ),
+    ];
 }
 
 function checkLocking({ locking, connections }: Observations): Verdict[] {

@@ -1,7 +1,9 @@
 /** Collects the facts about a deployment. Judging them is left to the checks, which do no I/O. */
+import { formatAddress } from '../../config/Endpoint';
+import { classifyFailure } from '../../connect/failures';
 import type { Primary, RedisConnection } from '../../connect/RedisConnection';
 import type { Settings } from '../../config/settings';
-import { isLockError } from '../../errors';
+import { isLockError, reasonOf } from '../../errors';
 import { validateKey } from '../../keys';
 import type { RedisLock } from '../../lock/RedisLock';
 import { createClientId } from '../../store/holderId';
@@ -19,6 +21,8 @@ export interface Observations {
      * entry. A Cluster gets an additional `failed` entry for each primary that is unreachable.
      */
     readonly connections: readonly ConnectionObservation[];
+    /** The configured Sentinels, and then the others that they list. Empty on other topologies. */
+    readonly sentinels: readonly SentinelObservation[];
     /** Every primary behind the connections that could be opened. */
     readonly primaries: readonly PrimaryObservation[];
     readonly locking: LockingObservation;
@@ -27,6 +31,11 @@ export interface Observations {
 export type ConnectionObservation =
     | { readonly status: 'connected'; readonly address: string; readonly receivesNotifications: boolean }
     | { readonly status: 'failed'; readonly reason: string };
+
+export type SentinelObservation =
+    /** `epoch` is undefined if an ACL hides it. */
+    | { readonly status: 'answered'; readonly address: string; readonly primary: string; readonly epoch?: number }
+    | { readonly status: 'failed'; readonly address: string; readonly reason: string };
 
 export interface PrimaryObservation {
     readonly address: string;
@@ -44,16 +53,29 @@ export async function observe(target: Target, key: string): Promise<Observations
     const connectionFactory = createConnectionFactory(target);
     const connections = await connectionFactory.resolve(null);
     const { settings } = connectionFactory;
-    const [locking, ...results] = await Promise.all([
+    const [locking, sentinels, ...results] = await Promise.all([
         observeLocking(target, key, settings),
+        Promise.all(connections.map(observeSentinels)),
         ...connections.map((connection) => observeConnection(connection, settings)),
     ]);
     return {
         settings,
         connections: results.flatMap(([observations]) => observations),
+        sentinels: sentinels.flat(),
         primaries: results.flatMap(([, primaries]) => primaries),
         locking,
     };
+}
+
+async function observeSentinels(connection: RedisConnection): Promise<SentinelObservation[]> {
+    return (await connection.surveySentinels()).map((outcome) => {
+        const address = formatAddress(outcome.location);
+        if (outcome.status === 'failed') {
+            return { status: 'failed', address, reason: reasonOf(classifyFailure(outcome.error, address, 'opening')) };
+        }
+        const { primary, epoch } = outcome.answer;
+        return { status: 'answered', address, primary: formatAddress(primary), epoch };
+    });
 }
 
 async function observeLocking(target: Target, key: string, settings: Settings): Promise<LockingObservation> {

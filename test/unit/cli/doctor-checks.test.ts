@@ -10,6 +10,7 @@ function judge(name: string, options: Settings, ...infos: readonly Record<string
     const findings = runChecks({
         settings: readSettings(toConfig(options)),
         connections: primaries.map(({ address }) => ({ status: 'connected', address, receivesNotifications: true })),
+        sentinels: [],
         primaries,
         locking: { status: 'works', clockSkew: 0 },
     });

@@ -25,8 +25,9 @@ const FIRST_PAUSE_LIMIT_MS = 5000;
 const MAX_PAUSE_LIMIT_MS = 20_000;
 
 /** The result of the latest attempt to ask a Sentinel. It is `pending` only until the first attempt has ended. */
-export type Outcome =
-    | { readonly status: 'pending' }
+export type Outcome = { readonly status: 'pending' } | SettledOutcome;
+
+export type SettledOutcome =
     | { readonly status: 'answered'; readonly answer: Answer; readonly answeredAt: number }
     | { readonly status: 'failed'; readonly error: unknown };
 
@@ -218,7 +219,8 @@ export class Sentinel {
     }
 }
 
-function outcomeOf(connection: SentinelConnection): Promise<Exclude<Outcome, { status: 'pending' }>> {
+/** Asks once over a connection. Never rejects. */
+export function outcomeOf(connection: SentinelConnection): Promise<SettledOutcome> {
     return connection.ask().then(
         (answer) => ({ status: 'answered', answer, answeredAt: monotonicNow() }),
         (error: unknown) => ({ status: 'failed', error }),
