@@ -1,10 +1,13 @@
-/** Runs the recipes for HTTP routes as printed, on node:http with a stand-in for Express's router. */
+/** Runs the recipes for HTTP routes as printed, on the real Express and Fastify. */
 import { EventEmitter, once } from 'node:events';
 import { createServer, request as httpRequest } from 'node:http';
-import type { ClientRequest, IncomingMessage, ServerResponse } from 'node:http';
+import type { ClientRequest, IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { assert } from 'chai';
+import express from 'express';
+import { fastify, type FastifyReply } from 'fastify';
 import type { RedisLock } from '../../src';
 import { errorCode } from '../../src/errors';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
@@ -15,56 +18,87 @@ import { isLocked, waitForWaiters } from '../support/lockState';
 import { waitFor } from '../support/waitFor';
 import { recipeWith, runRecipe } from './runRecipe';
 
-type Handler = (request: IncomingMessage, response: ServerResponse) => Promise<unknown>;
-
 const KEY = 'order:42';
 
-for (const [title, route] of [
-    ['The recipe that cancels a wait', '/orders/:id/ship'],
-    ['The recipe that locks a route', '/orders/:id/cancel'],
+/** Runs after the framework has read the request's body, and before the route. */
+type Middleware = (response: ServerResponse) => Promise<unknown>;
+
+/** Runs code that adds a route to `scope.app`, and that can use the helpers of the recipes. */
+function addRoute(code: string, scope: object): Promise<unknown> {
+    return runRecipe(recipeWith('function disconnectSignal') + recipeWith('function lockedRoute') + code, scope);
+}
+
+async function onExpress(code: string, scope: object, middleware: Middleware): Promise<Server> {
+    // In any other environment, Express prints the errors of its routes.
+    const app = express().set('env', 'test');
+    app.use(express.json(), (_request, response, next) => void middleware(response).then(() => next()));
+    await addRoute(code, { ...scope, app });
+    return createServer(app);
+}
+
+async function onFastify(code: string, scope: object, middleware?: Middleware): Promise<Server> {
+    const app = fastify();
+    app.addHook('preHandler', async (_request, reply) => middleware?.(reply.raw));
+    await addRoute(code, { ...scope, app });
+    await app.ready();
+    return app.server;
+}
+
+/** Starts the server, and returns a function that sends a POST request to `path`. */
+async function listen(server: Server, path: string): Promise<() => ClientRequest> {
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    afterTest(() => server.close().closeAllConnections());
+    const { port } = server.address() as AddressInfo;
+    const headers = { 'content-type': 'application/json' };
+    return () => {
+        const request = httpRequest({ host: '127.0.0.1', port, path, headers, method: 'POST', agent: false });
+        return request.on('error', () => undefined).end('{}');
+    };
+}
+
+async function responseTo(request: ClientRequest): Promise<{ status?: number; body: string }> {
+    const [response] = (await once(request, 'response')) as [IncomingMessage];
+    return { status: response.statusCode, body: await text(response) };
+}
+
+for (const [title, createApp, route, body] of [
+    ['The recipe that cancels a wait, on Express', onExpress, '/orders/:id/ship', ''],
+    ['The recipe that locks a route, on Express', onExpress, '/orders/:id/cancel', '{"cancelled":true}'],
+    ['The recipe that locks a route, on Fastify', onFastify, '/orders/:id/cancel', '{"cancelled":true}'],
 ] as const) {
     suite(title, () => {
         let lock: RedisLock;
-        let port: number;
+        let post: () => ClientRequest;
         let work: () => Promise<unknown>;
-        let authenticate: (response: ServerResponse) => Promise<unknown>;
+        let authenticate: Middleware;
         let responses: ServerResponse[];
-        /** For each handler that has ended, `completed` or the code of its error. */
+        /** For each call of `withLock` that has ended, `completed` or the code of its error. */
         let outcomes: string[];
 
-        function post(): ClientRequest {
-            const request = httpRequest({ host: '127.0.0.1', port, method: 'POST', agent: false });
-            return request.on('error', () => undefined).end('{}');
-        }
-
-        async function serve(handler: Handler, request: IncomingMessage, response: ServerResponse): Promise<void> {
-            await text(request);
-            responses.push(response);
-            await authenticate(response);
-            Object.assign(request, { params: { id: 42 } });
-            Object.assign(response, { send: () => response.end() });
-            try {
-                await handler(request, response);
-                outcomes.push('completed');
-            } catch (error) {
-                outcomes.push(errorCode(error));
-                response.writeHead(500).end();
-            }
+        function withLock(...args: Parameters<RedisLock['withLock']>): Promise<unknown> {
+            const call = lock.withLock(...args);
+            void call.then(() => 'completed', errorCode).then((outcome) => outcomes.push(outcome));
+            return call;
         }
 
         setup(async () => {
             lock = await openLock({}, new MemoryStore());
             [work, authenticate, responses, outcomes] = [yieldToEventLoop, yieldToEventLoop, [], []];
-            const server = createServer();
-            const app = {
-                post: (_path: string, handler: Handler) =>
-                    server.on('request', (request, response) => void serve(handler, request, response)),
-            };
-            const code = ['function disconnectSignal', 'function lockedRoute', route].map(recipeWith).join('');
-            await runRecipe(code, { app, lock, orders: { ship: () => work(), cancel: () => work() } });
-            await once(server.listen(0, '127.0.0.1'), 'listening');
-            afterTest(() => server.close().closeAllConnections());
-            ({ port } = server.address() as AddressInfo);
+            const scope = { lock: { withLock }, orders: { ship: () => work(), cancel: () => work() } };
+            const server = await createApp(recipeWith(route), scope, (response) => {
+                responses.push(response);
+                return authenticate(response);
+            });
+            post = await listen(server, route.replace(':id', '42'));
+        });
+
+        test('sends the response of the handler', async () => {
+            assert.deepEqual(await responseTo(post()), { status: 200, body });
+        });
+
+        test('answers LOCK_TIMEOUT with 409', async () => {
+            work = () => lock.acquire(null, KEY, { timeout: 0 });
+            assert.include(await responseTo(post()), { status: 409 });
         });
 
         test('serves POST requests that have to wait after their body has been read', async () => {
@@ -111,3 +145,44 @@ for (const [title, route] of [
         });
     });
 }
+
+suite('The response of a locked route on Fastify', () => {
+    const ROUTE = `app.post('/', lockedRoute(lock, () => '${KEY}', (request, reply) => handler(reply)));`;
+    let lock: RedisLock;
+
+    async function released(): Promise<void> {
+        await waitFor(() => isLocked(lock, KEY), false);
+        await yieldToEventLoop();
+    }
+
+    setup(async () => {
+        lock = await openLock({}, new MemoryStore());
+    });
+
+    test('is the value that the handler returns', async () => {
+        const post = await listen(await onFastify(ROUTE, { lock, handler: () => null }), '/');
+        assert.deepEqual(await responseTo(post()), { status: 200, body: 'null' });
+    });
+
+    test('is complete although an onSend hook outlasts the lock', async () => {
+        const onSend = async (_request: unknown, _reply: unknown, payload: unknown): Promise<unknown> => {
+            if (payload !== undefined) await released();
+            return payload;
+        };
+        const handler = (reply: FastifyReply): void => void reply.send('done');
+        const server = await onFastify(`app.addHook('onSend', onSend); ${ROUTE}`, { lock, handler, onSend });
+        const post = await listen(server, '/');
+        assert.deepEqual(await responseTo(post()), { status: 200, body: 'done' });
+    });
+
+    // Compression also turns a response into a stream.
+    test('can be a stream, for which the release does not wait', async () => {
+        const handler = (reply: FastifyReply): void => {
+            const stream = new PassThrough();
+            void reply.send(stream);
+            void released().then(() => stream.end('done'));
+        };
+        const post = await listen(await onFastify(ROUTE, { lock, handler }), '/');
+        assert.deepEqual(await responseTo(post()), { status: 200, body: 'done' });
+    });
+});
