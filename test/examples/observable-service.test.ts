@@ -62,6 +62,13 @@ suite('The observable service', () => {
         assert.deepEqual(await once(service, 'exit'), [0, null]);
     });
 
+    test('lets a replica that skips the report wait for less than the 500 ms of RedisLockSlow', async () => {
+        const { output } = await startService('--require', join(__dirname, 'printReportTimeout.js'));
+        const timeout = (): string | undefined => /The report waits for (\d+) ms/.exec(output())?.[1];
+        await waitFor(timeout);
+        assert.isBelow(Number(timeout()), 500);
+    });
+
     test('finishes a transfer whose client has left before it closes the lock client, but waits for no silent connection', async () => {
         const { redis, service, url, output } = await startService('--require', join(__dirname, 'delayTransfer.js'));
         await connectSilently(url);
