@@ -1,4 +1,5 @@
 /** Runs the transaction recipe as printed, with a pool that records each statement and whether the key was locked. */
+import { EventEmitter } from 'node:events';
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
@@ -13,6 +14,7 @@ const KEY = 'account:7';
 suite('The transaction recipe', () => {
     let store: MemoryStore;
     let lock: RedisLock;
+    let client: EventEmitter;
     let statements: string[];
 
     function run(settle: () => void): Promise<unknown> {
@@ -21,19 +23,26 @@ suite('The transaction recipe', () => {
             statements.push(`${sql.split(' ')[0]} ${(await isLocked(lock, KEY)) ? 'locked' : 'unlocked'}`);
             return { rows: [{ balance: 100 }] };
         };
-        const pool = { connect: () => ({ query, release: () => statements.push('release') }) };
-        return runRecipe(recipeWith("'COMMIT'"), { lock, context: null, pool, payments: { settle } });
+        const pool = { connect: () => Object.assign(client, { query, release: () => statements.push('release') }) };
+        const console = { error: () => undefined };
+        return runRecipe(recipeWith("'COMMIT'"), { lock, context: null, pool, payments: { settle }, console });
     }
 
     setup(async () => {
         store = new MemoryStore();
         lock = await openLock({}, store);
+        client = new EventEmitter();
         statements = [];
     });
 
     test('holds the lock from before the transaction until after its commit', async () => {
         await run(() => undefined);
         assert.deepEqual(statements, ['BEGIN locked', 'SELECT locked', 'UPDATE locked', 'COMMIT locked', 'release']);
+    });
+
+    test("listens for the connection's error event, which would crash the process, until it returns the client", async () => {
+        await run(() => client.emit('error', new Error('Connection terminated unexpectedly')));
+        assert.strictEqual(client.listenerCount('error'), 0);
     });
 
     test('rolls back if the lock is lost', async () => {
