@@ -142,6 +142,16 @@ suite('redis-lock', () => {
             });
         }
 
+        for (const names of ['none, B, B', 'none, b, b']) {
+            test(`succeeds if a waiter that has the first node of ${names} takes over`, async () => {
+                const [redlock, release] = await startRedlock(names);
+                const successor = redlock.acquire(null, 'key', { timeout: Infinity });
+                await waitForWaiters(redlock, 'key', 1);
+                assert.include(await release(), { stderr: '', exitCode: 0 });
+                assert.isTrue(await (await successor).release());
+            });
+        }
+
         for (const names of ['A, b, b', 'a, B, B', 'A, B, B']) {
             test(`fails because a holder of ${names} remains, and frees the key in a second run`, async () => {
                 const [redlock, release] = await startRedlock(names);
