@@ -103,6 +103,13 @@ export class ConnectionObserver implements StoreListener {
         this.#session.telemetry.log('warn', null, message, address, required, this.#session.settings.replicas);
     }
 
+    onReplicasMissing(address: string, received: number, required: number): void {
+        const message =
+            'Only %d of %d replicas of Redis at %s acknowledged a write in time (options.replicas). ' +
+            'No lock can be acquired or renewed there until the missing replicas are back or have caught up.';
+        this.#session.telemetry.log('warn', null, message, received, required, address);
+    }
+
     onClusterReplaced(address: string): void {
         const message =
             'The seeds at %s lead to a new Cluster, and the previous Cluster is gone. ' +

@@ -127,6 +127,21 @@ suite('A failover with options.replicas', () => {
         await waitFor(() => pair.primary.client.exists('key'), 0);
     });
 
+    test('each period without enough acknowledgements is logged once', async () => {
+        const recorder = new TelemetryRecorder();
+        const observed = await openObservedLock(recorder, { ...pair.settings, ...REPLICAS });
+        const warnings = (): string[] => recorder.linesMatching(/^warn .*Only 0 of 1 replicas .*options\.replicas/);
+        pair.replicationLink.partition();
+        for (const key of ['a', 'b']) await assertRejects(observed.tryAcquire(null, key), 'CONNECTION_FAILED');
+        assert.lengthOf(warnings(), 1);
+
+        pair.replicationLink.heal();
+        const lease = await observed.acquire(null, 'key');
+        pair.replicationLink.partition();
+        await assertRejects(lease.renew(), 'CONNECTION_FAILED');
+        assert.lengthOf(warnings(), 2);
+    });
+
     test('a waiting call succeeds once the replica is back', async () => {
         pair.replicationLink.partition();
         const waitsBefore = await waitCalls(pair.primary);
@@ -227,6 +242,16 @@ suite('options.replicas in a Cluster', () => {
             results.map(({ status }) => status),
             owners.map((owner) => (owner === primary ? 'fulfilled' : 'rejected')),
         );
+    });
+
+    test('each primary that lacks a replica is logged with its address', async () => {
+        const recorder = new TelemetryRecorder();
+        const observed = await openObservedLock(recorder, { ...cluster.settings, ...REPLICAS });
+        await assertRejects(observed.checkHealth(null), 'CONNECTION_FAILED');
+        for (const { host, port } of cluster.servers.filter((server) => server !== primary && server !== replica)) {
+            const warning = new RegExp(`Only 0 of 1 replicas of Redis at ${host}:${port} `);
+            await waitFor(() => recorder.linesMatching(warning).length, 1);
+        }
     });
 
     test('a grant on an importing node is not acknowledged by the replica of the migrating one', async () => {
