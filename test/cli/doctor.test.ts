@@ -187,7 +187,7 @@ suite('redis-lock doctor', () => {
         const { primary } = await ReplicatedPair.start();
         assert.match(
             report(await diagnose({ uri: uriOf(primary) }), 'failover'),
-            /^warning: .*Set options.replicas to 1 /,
+            /^warning: .*Set options.replicas to the number of replicas /,
         );
     });
 

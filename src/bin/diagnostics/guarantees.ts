@@ -7,6 +7,9 @@ import { error, ok, warning } from './Finding';
 import type { Verdict } from './Finding';
 import type { Observations, PrimaryObservation } from './observe';
 
+/** INFO shows only the connected replicas, so the true number may be higher than the one that these checks see. */
+const COUNT_ALL_REPLICAS = 'Count every replica that can be promoted, including those that are down.';
+
 export function checkRestart({ settings, primaries }: Observations): Verdict[] {
     if (primaries.length === 0) return [];
     if (settings.grace_period > 0) {
@@ -35,7 +38,7 @@ export function checkFailover(observations: Observations): Verdict[] {
         return [
             warning(
                 `The primaries have ${counts.join(', ')} replicas, and a lock can have two holders after a failover.`,
-                'Give every primary the same number of replicas, and set options.replicas to that number.',
+                `Give every primary the same number of replicas, and set options.replicas to that number. ${COUNT_ALL_REPLICAS}`,
             ),
         ];
     }
@@ -85,7 +88,7 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected === undefined) {
         return warning(
             `${address} does not report its replicas through INFO, so the effect of a failover is unknown.`,
-            'If it can fail over, options.replicas must equal its number of replicas.',
+            `If it can fail over, options.replicas must equal its number of replicas. ${COUNT_ALL_REPLICAS}`,
         );
     }
 
@@ -93,7 +96,8 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected > required) {
         return warning(
             `${state} but options.replicas is ${required}, so a lock can have two holders after a failover.`,
-            `Set options.replicas to ${connected} on all clients. Locking then stops while a replica is down, ` +
+            `Set options.replicas to the number of replicas on all clients. ${COUNT_ALL_REPLICAS} ` +
+                'Locking then stops while a replica is down, ' +
                 'except on a newly promoted primary, which may grant locks without replicas.',
         );
     }
@@ -106,17 +110,23 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected === 0 && settings.topology === 'sentinel') {
         return warning(
             `${state}, and a lock can have two holders if Sentinel promotes a disconnected replica.`,
-            'Restore the replicas, and set options.replicas to their number.',
+            `Restore the replicas, and set options.replicas to their number. ${COUNT_ALL_REPLICAS}`,
         );
     }
-    if (connected === 0) return ok(`${address} has no connected replicas, so it cannot fail over.`);
+    if (connected === 0)
+        return ok(
+            `${address} has no connected replicas, so it cannot fail over, unless it has a replica that is down.`,
+        );
     if (gracePeriod === 0) {
         return warning(
             `${state}, but there is no grace period. If the primary restarts without its data, the replicas lose their locks too.`,
             'Remove options.grace_period, so that it defaults to options.ttl.',
         );
     }
-    return ok(`${state}. Mutual exclusion survives one failover or partition, if all clients use these options.`);
+    return ok(
+        `${state}. Mutual exclusion survives one failover or partition, if all clients use these options ` +
+            'and options.replicas counts every replica that can be promoted, including those that are down.',
+    );
 }
 
 function connectedReplicas({ info }: PrimaryObservation): number | undefined {

@@ -51,8 +51,19 @@ suite('Doctor checks', () => {
 
         test('is unsafe when a replica need not acknowledge', () => {
             const report = judge('failover', { 'options.replicas': 1 }, withReplicas(2));
-            assert.match(report, /^warning: .*two holders.*Set options.replicas to 2/);
+            assert.match(report, /^warning: .*two holders.*Set options.replicas to the number of replicas/);
         });
+
+        for (const [situation, options, counts] of [
+            ['options.replicas is not set', {}, [1]],
+            ['options.replicas equals the connected replicas', { 'options.replicas': 1 }, [1]],
+            ['the primaries of a Cluster differ', { 'options.topology': 'cluster' }, [1, 2]],
+        ] as const) {
+            test(`says that replicas that are down count too if ${situation}`, () => {
+                const report = judge('failover', options, ...counts.map(withReplicas));
+                assert.include(report, 'every replica that can be promoted, including those that are down');
+            });
+        }
 
         test('is unsafe with acknowledgements but no grace period', () => {
             const report = judge('failover', { 'options.replicas': 1, 'options.grace_period': 0 }, withReplicas(1));
