@@ -2,9 +2,9 @@
  * Explains a timeout. There are two usual causes, with different remedies. Either one holder is slow or stuck, or the
  * key changes hands but has more callers than it can serve. If Redis has stopped answering, the cause is unknown.
  */
-import type { Contention } from '../acquire/Acquisition';
+import type { Contention, Overrun } from '../acquire/Acquisition';
 import { traceIdOf } from '../context';
-import { formatKeys } from '../errors';
+import { formatKeys, STILL_COLLECTING_KEYS } from '../errors';
 import type { AcquireRequest } from '../request/AcquireRequest';
 import type { Telemetry } from '../observability/Telemetry';
 import { parseHolderId } from '../store/holderId';
@@ -13,8 +13,11 @@ import { wallClockNow } from '../util/time';
 const NESTING_HINT =
     'The holder is this process. If this call is nested inside that lock, pass its lease as the context.';
 
-const UNANSWERED =
-    'The lock was busy earlier, but Redis did not answer the last poll in time, so it may have become free since.';
+const OVERRUNS: Record<Overrun, string> = {
+    unanswered:
+        'The lock was busy earlier, but Redis did not answer the last poll in time, so it may have become free since.',
+    'collecting-keys': `The key was busy earlier, and may have become free since. ${STILL_COLLECTING_KEYS}`,
+};
 
 /**
  * Returns the sentences that follow "Timed out …" in the error. The toolkit sends that message to HTTP clients, so it
@@ -23,7 +26,7 @@ const UNANSWERED =
  * @param clientIds the ids that the caller's `RedisLock` has used
  */
 export function explainTimeout(request: AcquireRequest, contention: Contention, clientIds: readonly string[]): string {
-    if (contention.isLastRequestUnanswered) return UNANSWERED;
+    if (contention.overrun) return OVERRUNS[contention.overrun];
     const description = describeWait(contention);
     return mayBeNested(request, contention, clientIds) ? `${description} ${NESTING_HINT}` : description;
 }
@@ -34,7 +37,7 @@ export function explainTimeout(request: AcquireRequest, contention: Contention, 
  */
 export function logTimeout(telemetry: Telemetry, request: AcquireRequest, contention: Contention): void {
     const { permits, weight } = request;
-    let explanation = contention.isLastRequestUnanswered ? UNANSWERED : describeWaitAndHolder(contention);
+    let explanation = contention.overrun ? OVERRUNS[contention.overrun] : describeWaitAndHolder(contention);
     if (permits > 1 && permits < Infinity) explanation += ` This call had permits: ${permits} and weight: ${weight}.`;
     telemetry.log('info', request, 'Timed out waiting for lock %s. %s', formatKeys([contention.key]), explanation);
 }

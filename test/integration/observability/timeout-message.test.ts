@@ -4,7 +4,7 @@ import type { Lease, LockKeys, RedisLock } from '../../../src';
 import { FINAL_REPLY_TIMEOUT_MS } from '../../../src/acquire/Acquisition';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
 import { assertRejects } from '../../support/assertRejects';
-import { runMicrotasks } from '../../support/eventLoop';
+import { Gate, runMicrotasks } from '../../support/eventLoop';
 import { openLock } from '../../support/locks';
 import { waitForWaiters } from '../../support/lockState';
 import { RedisServer } from '../../support/RedisServer';
@@ -142,6 +142,59 @@ suite('The message of LOCK_TIMEOUT if Redis stops answering', () => {
             }
         });
     }
+});
+
+suite('The timeout of a call that is requesting its keys one at a time', () => {
+    let store: MemoryStore;
+    let lock: RedisLock;
+    let recorder: TelemetryRecorder;
+
+    setup(async () => {
+        [store, recorder] = [new MemoryStore(), new TelemetryRecorder()];
+        lock = await openObservedLock(recorder, {}, store);
+        await lock.acquire(null, 'c');
+    });
+
+    /** Asks for a, b and c. The timeout passes during the poll for `timeoutKey`, and the poll for b gets no reply. */
+    function timeOutAt(timeoutKey: string): Promise<Lease> {
+        const actions = new Map<number, () => void>();
+        stubTime({
+            startTimer: (delay, action) => {
+                actions.set(delay, action);
+                return realTime.startTimer(TIMEOUT_MS, action);
+            },
+        });
+        const reply = new Gate();
+        const acquire = store.acquire.bind(store);
+        store.acquire = async (key, holderId, ttl, ticket) => {
+            if (ticket === undefined) return acquire(key, holderId, ttl);
+            if (key === timeoutKey) actions.get(TIMEOUT_MS)?.();
+            if (key === 'b') {
+                actions.get(FINAL_REPLY_TIMEOUT_MS)?.();
+                await reply.opened;
+            }
+            return acquire(key, holderId, ttl, ticket);
+        };
+        return lock.acquire(null, ['a', 'b', 'c'], { timeout: TIMEOUT_MS }).finally(() => reply.open());
+    }
+
+    test('does not blame a store that is still granting keys', async () => {
+        const { message } = await assertRejects(timeOutAt('a'), 'LOCK_TIMEOUT');
+        for (const text of [message, recorder.linesMatching(/Timed out/).join()]) {
+            assert.include(text, 'a round trip for each key');
+            assert.notInclude(text, 'did not answer');
+        }
+    });
+
+    test('does not blame that store either if the call has queued without a first attempt', async () => {
+        lock.acquire(null, 'c').catch(() => undefined);
+        await waitForWaiters(lock, 'c', 1);
+        assert.include((await assertRejects(timeOutAt('a'), 'CONNECTION_FAILED')).message, 'a round trip for each key');
+    });
+
+    test('blames a store that has granted no key since the timeout', async () => {
+        assert.include((await assertRejects(timeOutAt('b'), 'LOCK_TIMEOUT')).message, 'did not answer the last poll');
+    });
 });
 
 suite('The message of LOCK_TIMEOUT if the event loop is blocked', () => {
