@@ -48,6 +48,14 @@ suite('Lifecycle', () => {
         return clients.trim().split('\n').length - 1;
     }
 
+    test('open and close need no context', async () => {
+        const lock = createLock(redis.settings);
+        await lock.open();
+        assert.isTrue(lock.isOpen());
+        await lock.close();
+        assert.isFalse(lock.isOpen());
+    });
+
     suite('before open', () => {
         test('a call fails with NOT_OPENED outside a container', async () => {
             const call = createLock(redis.settings).tryAcquireLock(null, 'key', TTL_MS);
