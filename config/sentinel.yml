@@ -1,12 +1,22 @@
 ---
-# A lock on a primary that is managed by Redis Sentinel.
+# A lock on a primary that is managed by Redis Sentinel. docs/topologies.md#sentinel explains how to set it up safely.
 - descriptor: "pip-services:lock:redis:default:1.0"
-  # List the addresses of the Sentinels, not those of the Redis servers.
+  # List every Sentinel by a stable host name. Do not list the Redis servers.
   connections:
-    - uri: redis://localhost:26379
-    - uri: redis://localhost:26380
-    - uri: redis://localhost:26381
+    - uri: redis://sentinel-1.example.com:26379
+    - uri: redis://sentinel-2.example.com:26379
+    - uri: redis://sentinel-3.example.com:26379
+  # The password of the Redis servers. Add a username if they use ACLs.
+  credential:
+    password: "{{{REDIS_PASS}}}"
+  # The password of the Sentinels. Remove this section if they require none.
+  sentinel_credential:
+    password: "{{{SENTINEL_PASS}}}"
   options:
     topology: sentinel
-    # The name under which the Sentinels monitor the primary.
-    sentinel_name: mymaster
+    # The name under which the Sentinels monitor the primary. Give each deployment its own name and passwords.
+    sentinel_name: orders-production
+    key_prefix: "orders:"
+    # A failover can admit a second holder, unless you set this option to the primary's number of replicas. Locking
+    # then stops while a replica is down, so read docs/guarantees.md#restart-and-failover first.
+    # replicas: 2
