@@ -28,6 +28,13 @@ suite('A connection to a Sentinel', () => {
         });
     }
 
+    test('takes no further questions if the Sentinel lacks RESP3', async () => {
+        const config = 'sentinel monitor locks 127.0.0.1 1 1\nrename-command hello ""';
+        const [connection] = connectTo(await RedisServer.start(['--sentinel'], config));
+        await connection.ask();
+        assert.isFalse(connection.takesQuestions);
+    });
+
     for (const usesTls of [true, false]) {
         test(`${usesTls ? 'reports a' : 'without TLS, reports no'} stalled handshake if the Sentinel stays silent`, async () => {
             const proxy = await TcpProxy.start(1);
