@@ -46,8 +46,8 @@ export class Nemesis {
 
     /**
      * Injects one fault at a time, each after the deployment has been healthy for one TTL. This is the precondition of
-     * the failover guarantee. Every kind of fault occurs once before any is repeated. Packet loss comes first, so that
-     * even a short run has it, and the quiet period after it.
+     * the failover guarantee. Every kind of fault occurs once before any is repeated. Each round begins with the first
+     * fault of the list, so that even a short run has that fault, and any quiet period after it.
      */
     async runSequentially(durationMs: number): Promise<FaultRecord[]> {
         const records: FaultRecord[] = [];
@@ -55,7 +55,7 @@ export class Nemesis {
         for (const endsAt = clock() + durationMs; clock() < endsAt;) {
             await this.#waitUntilStable(this.#environment.ttlMs);
             if (remaining.length === 0) remaining = this.#faults;
-            const fault = remaining.find(({ needsNamespaces }) => needsNamespaces) ?? this.#random.pick(remaining);
+            const fault = remaining.find((other) => other === this.#faults[0]) ?? this.#random.pick(remaining);
             remaining = remaining.filter((other) => other !== fault);
             records.push(await this.#injectAndRecover(fault, DURATIONS));
             await sleep(fault.quietMs ?? 0);

@@ -53,7 +53,13 @@ const QUIET_AFTER_PACKET_LOSS_MS = 9000;
 /** The client resends a refused request until `command_timeout`. The refusals must outlast that for a renewal to fail. */
 const REFUSED_WRITES_MS = 4000;
 const LOST_REPLY_INTERVAL_MS = 500;
+/** The keys of a paused worker expire within one TTL. The rest of the pause lets other workers acquire them. */
+const LONG_PAUSE_TTLS = 1.5;
 
+/**
+ * A sequential run begins with packet loss or, without network namespaces, with the long pause. Both outlast the default
+ * TTL, so even a short run checks that a lease ends before its key expires.
+ */
 export const FAULTS: readonly Fault[] = [
     {
         name: 'packet loss',
@@ -62,6 +68,12 @@ export const FAULTS: readonly Fault[] = [
         strandsNoLocks: true,
         quietMs: QUIET_AFTER_PACKET_LOSS_MS,
         inject: ({ worker }) => losePackets(worker, PACKET_LOSS_MS),
+    },
+    {
+        name: 'long worker pause',
+        target: 'worker',
+        strandsNoLocks: true,
+        inject: ({ ttlMs, worker }) => pause(worker, LONG_PAUSE_TTLS * ttlMs),
     },
     {
         name: 'worker pause',

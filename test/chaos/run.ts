@@ -100,7 +100,8 @@ async function run(options: RunOptions): Promise<boolean> {
     const shortestTtlMs = schedule === 'survivable' ? ttlMs : Math.ceil(ttlMs / 4);
     const workers = namespaces.map((namespace, index) => {
         const address = namespace?.address ?? network.addHost();
-        return new Worker({ settings, address, seed: seed + index, ttlMs, shortestTtlMs }, history, namespace);
+        const keys = { ownKey: `leader${index}`, neighbourKey: `leader${(index + 1) % WORKER_COUNT}` };
+        return new Worker({ settings, address, seed: seed + index, ttlMs, shortestTtlMs, ...keys }, history, namespace);
     });
     await Promise.all(workers.map((worker) => worker.waitUntilOpen()));
 

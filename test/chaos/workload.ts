@@ -21,6 +21,10 @@ export interface WorkerConfig {
     /** The longest TTL to request. */
     readonly ttlMs: number;
     readonly shortestTtlMs: number;
+    /** The worker holds this key for as long as it can, as a leader would. */
+    readonly ownKey: string;
+    /** The `ownKey` of another worker. */
+    readonly neighbourKey: string;
 }
 
 /** Records an event of one call, by default at the current time. */
@@ -65,7 +69,7 @@ class Workload {
         }
     }
 
-    async run(): Promise<void> {
+    async run({ neighbourKey, ownKey }: WorkerConfig): Promise<void> {
         const finished = new AbortController();
         const monitor = recordStalls(this.#history, finished.signal);
         await Promise.all([
@@ -75,6 +79,10 @@ class Workload {
             this.#repeat(2, () => this.#use(['hot'], 10)),
             // Long holds span a restart or failover, so a lost lock shows up as an overlap.
             this.#repeat(8, () => this.#use(this.#pickKeys('long', 18), 1.5 * this.#ttlMs)),
+            // Each worker keeps renewing one lease, while another worker waits for its key. If that lease outlives its
+            // key, any fault that cuts a worker off for longer than the TTL therefore produces an overlap.
+            this.#repeat(1, () => this.#holdUntilLost(ownKey)),
+            this.#repeat(1, () => this.#use([neighbourKey], 100, { timeout: this.#ttlMs })),
             // These keys are mostly free, so a request that arrives after its rollback is granted.
             this.#repeat(4, () => this.#use(this.#pickKeys('sparse', 50), 100)),
             // These waiters give up at about the time of their turn, which comes with an expiry.
@@ -132,6 +140,11 @@ class Workload {
             await this.#hold(inner, record, (random.next() * maxHoldMs) / 2);
             return inner;
         });
+    }
+
+    #holdUntilLost(key: string): Promise<void> {
+        const work: Section = (lease, record) => this.#hold(lease, record, Infinity);
+        return this.#withLock(null, [key], { timeout: Infinity }, work);
     }
 
     #usePermits(key: string, maxHoldMs: number): Promise<void> {
@@ -294,7 +307,7 @@ async function main(config: WorkerConfig): Promise<void> {
     process.on('disconnect', onParentExit);
     await workload.open();
     process.send?.('open');
-    await workload.run();
+    await workload.run(config);
     // The process must now exit on its own. If it does not, the closed lock client has leaked a handle.
     process.off('disconnect', onParentExit);
     process.disconnect();
