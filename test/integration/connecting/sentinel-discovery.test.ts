@@ -189,6 +189,16 @@ suite('Finding the primary through Sentinels', () => {
         await waitUntilLocksOn(primary, await opening);
     });
 
+    test('follows its seed to a new deployment when the old primary disconnects it', async () => {
+        refreshNever();
+        const proxy = await TcpProxy.start(sentinel.port);
+        const lock = await openLock(seededBy(proxy));
+        const successor = await RedisServer.start();
+        proxy.redirect((await startSentinel(successor)).port);
+        await dropClients(primary);
+        await waitUntilLocksOn(successor, lock);
+    });
+
     test('follows a failover that it has missed while the Sentinel was unreachable', async () => {
         const proxy = await TcpProxy.start(sentinel.port);
         const lock = await openLock(seededBy(proxy));

@@ -1,9 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { guardKeys } from '../../keys';
 import { all } from '../../steps';
+import { TAG } from '../../unsharded';
 import { Group } from '../Group';
 import { NAME } from '../Sentinel';
 import type { World } from '../World';
-import { service, WITH_REPLICAS } from './common';
+import { BRIEF_OVERLAP, service, WITH_REPLICAS } from './common';
 import type { Scenarios } from './common';
 
 /** A second deployment has the same name. The clients must follow most of their seeds, whatever else they have learned. */
@@ -25,6 +27,20 @@ export const STRANGERS: Scenarios = {
             const other = new Group(7);
             for (const index of [0, 1, 2] as const) other.sentinels[index].id = world.ours.sentinels[index].id;
             await displaceSeed(world, other);
+        },
+    },
+    // The old deployment is kept for a rollback, and its clients are disconnected to move them.
+    'rebuilt-old-kept': {
+        ...BRIEF_OVERLAP,
+        seeds: service,
+        epoch: 5,
+        mayLoseLease: true,
+        async fault(world) {
+            const old = world.ours;
+            world.ours = await new Group().startWithGuards();
+            world.ours.replacedAt = performance.now();
+            await old.primary.dropClients();
+            await old.primary.client.del(guardKeys(TAG));
         },
     },
     // A new group starts at epoch 0. The old Sentinels keep running, and outnumber the only seed.
