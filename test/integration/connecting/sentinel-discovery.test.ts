@@ -199,6 +199,15 @@ suite('Finding the primary through Sentinels', () => {
         await waitUntilLocksOn(successor, lock);
     });
 
+    test('redials its load balancer early if a Sentinel without visible peers keeps naming the dead primary', async () => {
+        stubTime({ randomDelay: (min) => (min < 20_000 ? min : Infinity) });
+        await setAppUser(`>secret ${REQUIRED_PERMISSION} ${SUBSCRIPTION}`);
+        const proxy = await TcpProxy.start(sentinel.port);
+        await openLock({ ...seededBy(proxy), ...APP_USER, ...PATIENT });
+        await primary.kill();
+        await waitFor(() => proxy.connectionCount > 2);
+    });
+
     test('follows a failover that it has missed while the Sentinel was unreachable', async () => {
         const proxy = await TcpProxy.start(sentinel.port);
         const lock = await openLock(seededBy(proxy));

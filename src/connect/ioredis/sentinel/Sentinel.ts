@@ -12,6 +12,10 @@ import type { Answer, Failover, SentinelConnection } from './SentinelConnection'
 const MIN_REFRESH_INTERVAL_MS = 20_000;
 const MAX_REFRESH_INTERVAL_MS = 30_000;
 
+/** When the connection is replaced instead if its Sentinel may have missed a failover. */
+const MIN_EARLY_REFRESH_MS = 500;
+const MAX_EARLY_REFRESH_MS = 4000;
+
 /** How often we ask a Sentinel that denies SUBSCRIBE. A replaced primary can go on granting locks for this long. */
 const POLL_INTERVAL_MS = 1000;
 
@@ -60,6 +64,7 @@ export class Sentinel {
     /** A new connection, which becomes the watch when it has answered. */
     #dial: { readonly connection: SentinelConnection; readonly done: Promise<void> } | undefined;
     #dialTimer: NodeJS.Timeout | undefined;
+    #isRefreshEarly = false;
     #pauseLimitMs = FIRST_PAUSE_LIMIT_MS;
     #pausedUntil = 0;
     #isClosed = false;
@@ -84,6 +89,13 @@ export class Sentinel {
     /** Asks over a new connection, except in the pause after a handshake has timed out. Never rejects. */
     async redial(): Promise<void> {
         if (this.#mayDial) await this.#startDial();
+    }
+
+    /** Brings the next replacement of the watch forward to a random time within the next few seconds. */
+    refreshEarly(): void {
+        if (this.#isRefreshEarly || this.#watch === undefined || this.#dial !== undefined) return;
+        this.#isRefreshEarly = true;
+        this.#dialIn(randomDelay(MIN_EARLY_REFRESH_MS, MAX_EARLY_REFRESH_MS));
     }
 
     close(): void {
@@ -205,6 +217,7 @@ export class Sentinel {
     }
 
     #scheduleRefresh(): void {
+        this.#isRefreshEarly = false;
         this.#dialIn(randomDelay(MIN_REFRESH_INTERVAL_MS, MAX_REFRESH_INTERVAL_MS));
     }
 
