@@ -25,7 +25,7 @@ const MAX_RETRY_DELAY_MS = 2000;
  * After a TLS handshake has timed out, we open no connection for a random time. The limit of that pause doubles with each
  * further timeout. If all clients retried promptly, their handshakes would keep a busy Sentinel overloaded.
  */
-const FIRST_PAUSE_LIMIT_MS = 5000;
+const FIRST_PAUSE_LIMIT_MS = 1250;
 const MAX_PAUSE_LIMIT_MS = 20_000;
 
 /** The result of the latest attempt to ask a Sentinel. It is `pending` only until the first attempt has ended. */
