@@ -123,7 +123,16 @@ suite('redis-lock doctor', () => {
                 startSentinel(primary),
             ]);
             await waitFor(async () => (await seed.client.info('sentinel')).includes('sentinels=3'));
+            await waitFor(async () => (await peer.client.info('sentinel')).includes('sentinels=3'));
             await dead.kill();
+            const listedAsDown = new RegExp(`,${dead.port},runid,\\w+,flags,s_down`);
+            for (const { client } of [seed, peer]) {
+                // Each attempt to reconnect clears the flag `disconnected` for a moment, whereas `s_down` stays.
+                await client.call('SENTINEL', 'SET', 'locks', 'down-after-milliseconds', 500);
+                await waitFor(async () =>
+                    listedAsDown.test(String(await client.call('SENTINEL', 'SENTINELS', 'locks'))),
+                );
+            }
             const alias = await TcpProxy.start(peer.port);
             const findings = await diagnoseSentinels(seed, alias);
             assert.deepEqual(
@@ -133,7 +142,7 @@ suite('redis-lock doctor', () => {
                 [
                     `ok: The Sentinel at ${addressOf(seed)} names the primary ${addressOf(primary)}, at epoch 0.`,
                     `ok: The Sentinel at ${addressOf(alias)} names the primary ${addressOf(primary)}, at epoch 0.`,
-                    `warning: The Sentinel at ${addressOf(dead)} names no primary: connect ECONNREFUSED ${addressOf(dead)}`,
+                    `warning: The Sentinel at ${addressOf(dead)} names no primary: another Sentinel lists it as down`,
                 ],
             );
         });

@@ -9,8 +9,8 @@ import type { SentinelConnection } from './SentinelConnection';
 export type SentinelOutcome = SettledOutcome & { readonly location: Location };
 
 /**
- * Asks the seeds, and then the other Sentinels that they list. Unlike the client, it also asks the peers that are down or
- * outvoted, because an operator is looking for those. Never rejects.
+ * Asks the seeds, and then the other Sentinels that they list. A peer that is listed as down is reported without being
+ * asked, because its address may have passed to a stranger, who must not get the password. Never rejects.
  */
 export async function survey(
     seeds: readonly Location[],
@@ -28,5 +28,9 @@ export async function survey(
         answers.some(({ id }) => id === peer.id) || seeds.some((seed) => isSameLocation(seed, peer.location));
     const others = answers.flatMap(({ peers }) => peers).filter((peer) => !isSeed(peer));
     const locations = new Map(others.map(({ location }) => [formatAddress(location), location]));
-    return [...ofSeeds, ...(await Promise.all([...locations.values()].map(ask)))];
+    const askIfUp = async (location: Location): Promise<SentinelOutcome> =>
+        others.some((peer) => peer.isConnected && isSameLocation(peer.location, location))
+            ? ask(location)
+            : { status: 'failed', error: new Error('another Sentinel lists it as down'), location };
+    return [...ofSeeds, ...(await Promise.all([...locations.values()].map(askIfUp)))];
 }
