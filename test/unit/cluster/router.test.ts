@@ -298,7 +298,9 @@ suite('The slot router', () => {
             assert.strictEqual(first.connectionAttempts + spare.connectionAttempts, 1);
         });
 
-        test('knows the successor by the time that the first request to a moved primary fails', async () => {
+        test('knows the successor when a request to a moved primary fails, also after a failed check', async () => {
+            const now = realTime.monotonicNow();
+            stubTime({ monotonicNow: () => now });
             // Only the head start of a silent node ends, so the test does not depend on the speed of the machine.
             stubTime({ waitAtMost: (promise, limit) => (limit > 200 ? promise : realTime.waitAtMost(promise, limit)) });
             await open();
@@ -307,6 +309,7 @@ suite('The slot router', () => {
             announce([spare], [second]);
             second.replies[SLOTS] = SILENCE;
             first.kill();
+            await driver.confirmRecovery(first.address, run).catch(String);
             await run();
             assert.strictEqual(ownerOfKey(), spare.host);
         });
