@@ -166,7 +166,7 @@ suite('Finding the primary through Sentinels', () => {
     });
 
     test('does not follow an answer that arrives together with a later failover', async () => {
-        await setAppUser(`>secret ${REQUIRED_PERMISSION} ${SUBSCRIPTION}`);
+        await setAppUser(`>secret resetchannels ${REQUIRED_PERMISSION} ${SUBSCRIPTION}`);
         const proxy = await TcpProxy.start(sentinel.port);
         const lock = await openLock({ ...seededBy(proxy), ...APP_USER, ...PATIENT });
         await sentinel.client.call('ACL', 'LOG', 'RESET');
@@ -201,7 +201,7 @@ suite('Finding the primary through Sentinels', () => {
 
     test('redials its load balancer early if a Sentinel without visible peers keeps naming the dead primary', async () => {
         stubTime({ randomDelay: (min) => (min < 20_000 ? min : Infinity) });
-        await setAppUser(`>secret ${REQUIRED_PERMISSION} ${SUBSCRIPTION}`);
+        await setAppUser(`>secret resetchannels ${REQUIRED_PERMISSION} ${SUBSCRIPTION}`);
         const proxy = await TcpProxy.start(sentinel.port);
         await openLock({ ...seededBy(proxy), ...APP_USER, ...PATIENT });
         await primary.kill();
