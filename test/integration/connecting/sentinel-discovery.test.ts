@@ -189,14 +189,57 @@ suite('Finding the primary through Sentinels', () => {
         await waitUntilLocksOn(primary, await opening);
     });
 
-    test('follows its seed to a new deployment when the old primary disconnects it', async () => {
+    for (const isEpochHidden of [false, true]) {
+        const condition = isEpochHidden ? ', although an ACL hides the epoch' : '';
+        test(`takes no further lock on a primary that disconnects it after its seed has moved${condition}`, async () => {
+            refreshNever();
+            const rules = `>secret resetchannels ${SUBSCRIPTION} ${isEpochHidden ? REQUIRED_PERMISSION : '+sentinel'}`;
+            await setAppUser(rules);
+            const proxy = await TcpProxy.start(sentinel.port);
+            const lock = await openLock({ ...seededBy(proxy), ...APP_USER, ...PATIENT });
+            const successor = await RedisServer.start();
+            sentinel = await startSentinel(successor);
+            await setAppUser(rules);
+            proxy.redirect(sentinel.port);
+            await dropClients(primary);
+            await waitUntilLocksOn(successor, lock);
+            assert.isEmpty(await primary.client.keys('key-*'));
+        });
+    }
+
+    test('dials its seed again before it moves to another server without a failover', async () => {
         refreshNever();
         const proxy = await TcpProxy.start(sentinel.port);
-        const lock = await openLock(seededBy(proxy));
-        const successor = await RedisServer.start();
-        proxy.redirect((await startSentinel(successor)).port);
+        const lock = await openLock({ ...seededBy(proxy), ...PATIENT });
+        const wrong = await RedisServer.start();
+        await sentinel.client.call('SENTINEL', 'REMOVE', 'locks');
+        await sentinel.client.call('SENTINEL', 'MONITOR', 'locks', wrong.host, wrong.port, 1);
+        proxy.redirect((await startSentinel(primary)).port);
         await dropClients(primary);
-        await waitUntilLocksOn(successor, lock);
+        await waitUntilLocksOn(primary, lock);
+        assert.isEmpty(await wrong.client.keys('key-*'));
+    });
+
+    test('dials its seed once in each outage of a primary that still accepts connections', async () => {
+        refreshNever();
+        // With a peer, the seed does not count as uninformed.
+        await startPeer();
+        const proxy = await TcpProxy.start(sentinel.port);
+        const { events } = await openConnection({
+            ...seededBy(proxy),
+            ...PATIENT,
+            'credential.username': 'default',
+            'credential.password': 'secret',
+        });
+        for (const outage of [1, 2]) {
+            await primary.client.call('ACL', 'SETUSER', 'default', 'off');
+            await primary.client.call('ACL', 'LOG', 'RESET');
+            await dropClients(primary);
+            await waitFor(async () => /count,([3-9]|\d\d)/.test(String(await primary.client.call('ACL', 'LOG'))));
+            await primary.client.call('ACL', 'SETUSER', 'default', 'on');
+            await waitFor(() => events.filter((event) => event === 'restored').length, outage);
+            assert.strictEqual(proxy.connectionCount, 1 + outage);
+        }
     });
 
     test('redials its load balancer early if a Sentinel without visible peers keeps naming the dead primary', async () => {

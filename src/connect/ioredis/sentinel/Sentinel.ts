@@ -64,6 +64,7 @@ export class Sentinel {
     /** A new connection, which becomes the watch when it has answered. */
     #dial: { readonly connection: SentinelConnection; readonly done: Promise<void> } | undefined;
     #dialTimer: NodeJS.Timeout | undefined;
+    #dialedAt = -Infinity;
     #isRefreshEarly = false;
     #pauseLimitMs = FIRST_PAUSE_LIMIT_MS;
     #pausedUntil = 0;
@@ -76,6 +77,11 @@ export class Sentinel {
 
     get outcome(): Outcome {
         return this.#outcome;
+    }
+
+    /** When the latest attempt to connect began, on the monotonic clock. */
+    get dialedAt(): number {
+        return this.#dialedAt;
     }
 
     /** Updates {@link outcome} over the watch, or over a new connection if that is impossible. Never rejects. */
@@ -133,6 +139,7 @@ export class Sentinel {
     #startDial(): Promise<void> {
         if (this.#dial === undefined) {
             stopTimer(this.#dialTimer);
+            this.#dialedAt = monotonicNow();
             const connection = this.#owner.connect();
             connection.onFailover((failover) => {
                 if (connection === this.#watch || connection === this.#dial?.connection) this.#onFailover(failover);
