@@ -48,6 +48,8 @@ suite('An idle client of a Cluster whose primaries change', () => {
         await addPrimary();
         const lock = await openLock(settings);
         await lock.inspect(null, KEY);
+        // After it has lost a primary, a client takes no lock from a server that has only just started.
+        await waitFor(async () => /uptime_in_seconds:([3-9]|\d\d)/.test(await seed.client.info('server')));
         await removePrimary();
         const lease = await lock.tryAcquire(null, KEY);
         assert.strictEqual(await seed.client.get(KEY), lease?.holderId);
