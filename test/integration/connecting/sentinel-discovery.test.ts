@@ -191,7 +191,7 @@ suite('Finding the primary through Sentinels', () => {
 
     for (const isEpochHidden of [false, true]) {
         const condition = isEpochHidden ? ', although an ACL hides the epoch' : '';
-        test(`takes no further lock on a primary that disconnects it after its seed has moved${condition}`, async () => {
+        test(`sends no further script to a primary that disconnects it after its seed has moved${condition}`, async () => {
             refreshNever();
             const rules = `>secret resetchannels ${SUBSCRIPTION} ${isEpochHidden ? REQUIRED_PERMISSION : '+sentinel'}`;
             await setAppUser(rules);
@@ -201,9 +201,9 @@ suite('Finding the primary through Sentinels', () => {
             sentinel = await startSentinel(successor);
             await setAppUser(rules);
             proxy.redirect(sentinel.port);
-            await dropClients(primary);
+            await primary.client.pipeline().client('KILL', 'TYPE', 'NORMAL').config('RESETSTAT').exec();
             await waitUntilLocksOn(successor, lock);
-            assert.isEmpty(await primary.client.keys('key-*'));
+            assert.notInclude(await primary.client.info('commandstats'), 'eval');
         });
     }
 
