@@ -13,7 +13,7 @@ import { connectionSettings, createLock, openLock } from '../../support/locks';
 import type { Settings } from '../../support/locks';
 import { recordClients } from '../../support/recordClients';
 import { RedisServer } from '../../support/RedisServer';
-import { stubTime } from '../../support/stubTime';
+import { realTime, stubTime } from '../../support/stubTime';
 import { TcpProxy } from '../../support/TcpProxy';
 import { openObservedLock, TelemetryRecorder } from '../../support/telemetry';
 import { waitFor } from '../../support/waitFor';
@@ -218,6 +218,27 @@ suite('Finding the primary through Sentinels', () => {
         await dropClients(primary);
         await waitUntilLocksOn(primary, lock);
         assert.isEmpty(await wrong.client.keys('key-*'));
+    });
+
+    test('does not wait for a silent seed again when it repeats the vote', async () => {
+        let expiredWaits = 0;
+        let isSilent = false;
+        stubTime({
+            randomDelay: () => Infinity,
+            // A vote waits briefly, and then longer if it is inconclusive. Any later wait has no limit in this test.
+            async waitAtMost(promise, limit) {
+                if (expiredWaits === 2) return promise;
+                const result = await realTime.waitAtMost(Promise.all([promise]), limit);
+                if (result === undefined && isSilent) expiredWaits += 1;
+                return result?.[0];
+            },
+        });
+        const proxy = await TcpProxy.start(sentinel.port);
+        const { events } = await openConnection({ ...seededBy(sentinel, proxy), 'options.connect_timeout': 600_000 });
+        proxy.partition();
+        isSilent = true;
+        await dropClients(primary);
+        await waitFor(() => events.join(), 'lost,restored');
     });
 
     test('dials its seed once in each outage of a primary that still accepts connections', async () => {
