@@ -207,6 +207,24 @@ suite('Finding the primary through Sentinels', () => {
         });
     }
 
+    test('follows its seed when a primary that has stalled its requests disconnects it', async () => {
+        refreshNever();
+        const successor = await RedisServer.start();
+        const newSentinel = await startSentinel(successor);
+        const proxy = await TcpProxy.start(sentinel.port);
+        const lock = await openLock({ ...seededBy(proxy), ...PATIENT, 'options.command_timeout': 1000 });
+        await primary.client.call('CLIENT', 'PAUSE', 600_000, 'WRITE');
+        await assertRejects(lock.tryAcquire(null, 'stalled'), 'CONNECTION_FAILED');
+        // The first reconnect repeats the vote.
+        await waitFor(() => proxy.connectionCount > 1);
+        proxy.redirect(newSentinel.port);
+        // A single CLIENT KILL could fall between two connections.
+        await waitFor(async () => {
+            await primary.client.client('KILL', 'TYPE', 'NORMAL');
+            return (await successor.client.info('commandstats')).includes('eval');
+        });
+    });
+
     test('dials its seed again before it moves to another server without a failover', async () => {
         refreshNever();
         const proxy = await TcpProxy.start(sentinel.port);
@@ -228,9 +246,12 @@ suite('Finding the primary through Sentinels', () => {
             // A vote waits briefly, and then longer if it is inconclusive. Any later wait has no limit in this test.
             async waitAtMost(promise, limit) {
                 if (expiredWaits === 2) return promise;
-                const result = await realTime.waitAtMost(Promise.all([promise]), limit);
+                const result = await realTime.waitAtMost(
+                    promise.then((value) => ({ value })),
+                    limit,
+                );
                 if (result === undefined && isSilent) expiredWaits += 1;
-                return result?.[0];
+                return result?.value;
             },
         });
         const proxy = await TcpProxy.start(sentinel.port);
