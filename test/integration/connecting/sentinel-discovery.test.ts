@@ -238,9 +238,30 @@ suite('Finding the primary through Sentinels', () => {
         assert.isEmpty(await wrong.client.keys('key-*'));
     });
 
+    test('follows its seed to a new deployment although the old Sentinel behind it has just gone silent', async () => {
+        // On a busy machine, the seed can answer after the vote would have stopped waiting for it.
+        stubTime({
+            randomDelay: () => Infinity,
+            waitAtMost: (promise, limit) => realTime.waitAtMost(promise, Math.max(limit, 3000)),
+        });
+        const peer = await startPeer();
+        const silent = await TcpProxy.start(sentinel.port);
+        const proxy = await TcpProxy.start(silent.port);
+        const lock = await openLock({ ...seededBy(proxy), 'options.connect_timeout': 600_000 });
+        await waitFor(() => subscriberCount(peer), 1);
+        const oldPrimary = primary;
+        primary = await RedisServer.start();
+        sentinel = await startSentinel(primary);
+        await startPeer();
+        silent.partition();
+        proxy.redirect(sentinel.port);
+        await dropClients(oldPrimary);
+        await waitUntilLocksOn(primary, lock);
+    });
+
     test('does not wait for a silent seed again when it repeats the vote', async () => {
         let expiredWaits = 0;
-        let isSilent = false;
+        let isReconnecting = false;
         stubTime({
             randomDelay: () => Infinity,
             // A vote waits briefly, and then longer if it is inconclusive. Any later wait has no limit in this test.
@@ -250,14 +271,14 @@ suite('Finding the primary through Sentinels', () => {
                     promise.then((value) => ({ value })),
                     limit,
                 );
-                if (result === undefined && isSilent) expiredWaits += 1;
+                if (result === undefined && isReconnecting) expiredWaits += 1;
                 return result?.value;
             },
         });
         const proxy = await TcpProxy.start(sentinel.port);
-        const { events } = await openConnection({ ...seededBy(sentinel, proxy), 'options.connect_timeout': 600_000 });
         proxy.partition();
-        isSilent = true;
+        const { events } = await openConnection({ ...seededBy(sentinel, proxy), 'options.connect_timeout': 600_000 });
+        isReconnecting = true;
         await dropClients(primary);
         await waitFor(() => events.join(), 'lost,restored');
     });
