@@ -305,6 +305,21 @@ suite('Finding the primary through Sentinels', () => {
         }
     });
 
+    test('dials its seed once if the primary alternates between refusing it and closing the connection', async () => {
+        refreshNever();
+        const [proxy, gateway] = [await TcpProxy.start(sentinel.port), await TcpProxy.start(primary.port)];
+        const natMap = { [`${primary.host}:${primary.port}`]: { host: gateway.host, port: gateway.port } };
+        await openLock(PATIENT, applicationClient(proxy, { natMap }));
+        gateway.redirect(replica.port);
+        await dropClients(primary);
+        for (const port of [replica.port, 1, replica.port]) {
+            gateway.redirect(port);
+            const { connectionCount } = gateway;
+            await waitFor(() => gateway.connectionCount > connectionCount + 1);
+        }
+        assert.strictEqual(proxy.connectionCount, 2);
+    });
+
     test('redials its load balancer early if a Sentinel without visible peers keeps naming the dead primary', async () => {
         stubTime({ randomDelay: (min) => (min < 20_000 ? min : Infinity) });
         await setAppUser(`>secret resetchannels ${REQUIRED_PERMISSION} ${SUBSCRIPTION}`);
