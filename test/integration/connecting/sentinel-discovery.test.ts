@@ -420,6 +420,17 @@ suite('Finding the primary through Sentinels', () => {
         }
     });
 
+    test('does not name the healthy primary in an error while its only Sentinel is frozen', async () => {
+        const lock = await openLock({ ...seededBy(sentinel), 'options.connect_timeout': 600_000 });
+        sentinel.pause();
+        await dropClients(primary);
+        await waitFor(async () => {
+            const { message } = await assertRejects(lock.acquire(null, 'key', { timeout: 50 }), 'CONNECTION_FAILED');
+            assert.include(message, `Sentinel ${sentinel.host}:${sentinel.port}`);
+            return !message.includes('(primary');
+        });
+    });
+
     test('reports a missing primary as a transient error with the name and the cause', async () => {
         const lock = await openLock(seededBy(sentinel, { host: sentinel.host, port: 1 }));
         await sentinel.client.call('SENTINEL', 'REMOVE', 'locks');

@@ -1,3 +1,4 @@
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
 import type { Answer, SentinelConnection } from '../../../src/connect/ioredis/sentinel/SentinelConnection';
@@ -44,6 +45,18 @@ function driverFor(...answers: Answer[]): { driver: SentinelDriver; dialed: stri
     afterTest(() => driver.close());
     return { driver, dialed, silent };
 }
+
+suite('A Sentinel client that reconnects', () => {
+    test('names the primary in its messages while only one of its Sentinels is silent', async () => {
+        const { driver, silent } = driverFor(answer('a', 'b', 'ours'), answer('b', 'a', 'ours'));
+        await driver.findPrimary();
+        silent.add('b');
+        const vote = driver.findPrimary();
+        await nextIteration();
+        assert.strictEqual(driver.address, 'test (primary ours:1)');
+        await vote;
+    });
+});
 
 suite('A Sentinel client whose seeds have just been reset', () => {
     test('neither follows a stranger nor asks its peers', async () => {
