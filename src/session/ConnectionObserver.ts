@@ -124,6 +124,12 @@ export class ConnectionObserver implements StoreListener {
         this.#reportIfOpened(() => this.#session.telemetry.warnOnce(null, message, address));
     }
 
+    onSentinelsUnavailable(address: string, cause: Error): void {
+        const message =
+            'Every Sentinel is unavailable or rejects this client, which may miss the next failover of Redis at %s: %s';
+        this.#reportIfOpened(() => this.#session.telemetry.log('warn', null, message, address, reasonOf(cause)));
+    }
+
     onResetUnavailable(): void {
         const message =
             'This runtime cannot reset a TLS connection. After a network fault, a request can therefore reach Redis ' +

@@ -487,6 +487,84 @@ suite('Finding the primary through Sentinels', () => {
         for (const server of [sentinel, peer]) await waitFor(() => subscriberCount(server), 0);
     });
 
+    suite('the warning about unavailable Sentinels', () => {
+        let recorder: TelemetryRecorder;
+        let seed: TcpProxy;
+        let now: number;
+        const warnings = (): string[] => recorder.linesMatching(/^warn .*Every Sentinel/);
+
+        /** From here on, the client's clock moves only in `pass`. */
+        async function open(...otherSeeds: Address[]): Promise<RedisLock> {
+            [recorder, seed, now] = [new TelemetryRecorder(), await TcpProxy.start(sentinel.port), 0];
+            stubTime({
+                monotonicNow: () => now,
+                randomDelay: () => 50,
+                startTimer: (delay, action) => realTime.startTimer(delay > 2000 ? delay : 50, action),
+            });
+            await setAppUser('>secret +@all allchannels');
+            const settings = { ...seededBy(seed, ...otherSeeds), ...APP_USER, ...PATIENT };
+            return openObservedLock(recorder, { ...settings, 'options.command_timeout': 600_000 });
+        }
+
+        /** Lets time pass, and waits until the client has tried the seed both before and afterwards. */
+        async function pass(durationMs: number): Promise<void> {
+            for (const step of [0, durationMs]) {
+                now += step;
+                const { connectionCount } = seed;
+                await waitFor(() => seed.connectionCount > connectionCount + 2);
+            }
+        }
+
+        function cutOffSeed(): void {
+            seed.redirect(1);
+            seed.disconnect();
+        }
+
+        for (const isDisconnected of [true, false]) {
+            test(`is logged once for each period in which the password is rejected, ${isDisconnected ? 'without' : 'with'} an old connection`, async () => {
+                const lock = await open();
+                for (const period of [1, 2]) {
+                    await setAppUser('resetpass >rotated');
+                    if (isDisconnected) seed.disconnect();
+                    await pass(20_000);
+                    await waitFor(() => warnings().length, period);
+                    await pass(20_000);
+                    await lock.checkHealth(null);
+                    await setAppUser('>secret');
+                    await pass(0);
+                    assert.lengthOf(warnings(), period);
+                }
+                assert.match(warnings().join(), /"locks" .*WRONGPASS/);
+                assert.notInclude(warnings().join(), 'secret');
+            });
+        }
+
+        test('is logged if all are unreachable, but not for the few seconds of a restart', async () => {
+            await open();
+            cutOffSeed();
+            await pass(5000);
+            assert.isEmpty(warnings());
+            await pass(15_000);
+            assert.lengthOf(warnings(), 1);
+        });
+
+        test('is not logged while one Sentinel answers', async () => {
+            await open(sentinel);
+            cutOffSeed();
+            await pass(60_000);
+            assert.isEmpty(warnings());
+        });
+
+        test('is not logged in an outage of the primary, which has its own warnings', async () => {
+            await open();
+            await primary.kill();
+            await waitFor(() => recorder.linesMatching(/Lost the connection/).length);
+            cutOffSeed();
+            await pass(60_000);
+            assert.isEmpty(warnings());
+        });
+    });
+
     suite("with an application's client", () => {
         test('applies natMap to the primary and to the learned Sentinels', async () => {
             const servers = [primary, await startPeer()];

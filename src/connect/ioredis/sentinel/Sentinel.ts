@@ -56,6 +56,8 @@ export class Sentinel {
     readonly #backoff = new Backoff(MAX_RETRY_DELAY_MS);
     #outcome: Outcome = { status: 'pending' };
     #lastFailover: Failover | undefined;
+    /** The error with which the Sentinel has denied us access, until it accepts a new connection again. */
+    #denial: unknown;
     /** The connection over which we learn of a failover: by its subscription, or by polling. */
     #watch: SentinelConnection | undefined;
     /** The question that is in progress on the watch. */
@@ -77,6 +79,14 @@ export class Sentinel {
 
     get outcome(): Outcome {
         return this.#outcome;
+    }
+
+    /**
+     * Why we cannot rely on this Sentinel, or undefined if we can. A changed password counts although the watch still
+     * answers, because we could not replace that connection.
+     */
+    get failure(): unknown {
+        return this.#outcome.status === 'failed' ? this.#outcome.error : this.#denial;
     }
 
     /** When the latest attempt to connect began, on the monotonic clock. */
@@ -158,6 +168,7 @@ export class Sentinel {
         this.#dial = undefined;
         if (outcome.status === 'failed') return this.#onDialFailed(connection, outcome.error);
         this.#pauseLimitMs = FIRST_PAUSE_LIMIT_MS;
+        this.#denial = undefined;
         this.#startWatching(connection);
         this.#setOutcome(this.#withFailoverSince(knownFailover, outcome));
     }
@@ -168,7 +179,10 @@ export class Sentinel {
             this.#pauseLimitMs = Math.min(2 * this.#pauseLimitMs, MAX_PAUSE_LIMIT_MS);
         }
         connection.close();
-        if (isAccessDenied(error)) this.#owner.onAccessDenied();
+        if (isAccessDenied(error)) {
+            this.#denial = error;
+            this.#owner.onAccessDenied();
+        }
         if (this.#watch?.takesQuestions) {
             // As long as the Sentinel answers over the watch, a new connection can wait for the next refresh.
             this.#scheduleRefresh();
