@@ -163,6 +163,55 @@ suite('redis-lock doctor', () => {
         });
     });
 
+    suite('the time to replace a crashed primary', () => {
+        async function startClusterOfOne(): Promise<RedisServer> {
+            const node = await RedisServer.start(['--cluster-enabled', 'yes', '--cluster-announce-ip', '127.0.0.1']);
+            await node.client.call('CLUSTER', ['ADDSLOTS', ...Array(16_384).keys()]);
+            await waitFor(async () => (await node.client.cluster('INFO')).includes('cluster_state:ok'));
+            return node;
+        }
+
+        for (const { setting, start, options, setCommand, hidingRule, sufficientTtl } of [
+            {
+                setting: 'down-after-milliseconds',
+                start: async () => startSentinel(await RedisServer.start()),
+                options: { topology: 'sentinel', sentinel_name: 'locks' },
+                setCommand: ['SENTINEL', 'SET', 'locks'],
+                hidingRule: '-sentinel +sentinel|get-master-addr-by-name',
+                sufficientTtl: 50_000,
+            },
+            {
+                setting: 'cluster-node-timeout',
+                start: startClusterOfOne,
+                options: { topology: 'cluster' },
+                setCommand: ['CONFIG', 'SET'],
+                hidingRule: '-config',
+                sufficientTtl: 40_000,
+            },
+        ] as const) {
+            async function warningsOn(server: RedisServer, ttl?: number): Promise<Finding[]> {
+                const connection = { uri: uriOf(server) };
+                const findings = await diagnoseConfig({ connection, options: { ...options, ttl } });
+                assert.isEmpty(findings.filter(({ status }) => status === 'error'));
+                return findings.filter(({ message }) => message.includes(setting));
+            }
+
+            test(`is a warning with the stock ${setting}, until that is lowered or the TTL is raised`, async () => {
+                const server = await start();
+                assert.match(report(await warningsOn(server), 'failover'), /^warning: .*TTL of 30000 ms.*$/);
+                assert.isEmpty(await warningsOn(server, sufficientTtl));
+                await server.client.call(setCommand[0], ...setCommand.slice(1), setting, 5000);
+                assert.isEmpty(await warningsOn(server));
+            });
+
+            test(`is not mentioned if the server hides ${setting}`, async () => {
+                const server = await start();
+                await server.client.call('ACL', 'SETUSER', 'default', ...hidingRule.split(' '));
+                assert.isEmpty(await warningsOn(server));
+            });
+        }
+    });
+
     suite('with a restricted ACL user', () => {
         async function startWithUser(...rules: readonly string[]): Promise<CliOptions> {
             const server = await RedisServer.start();

@@ -7,6 +7,13 @@ const MAX_CLOCK_SKEW_MS = 1000;
 /** The clock skew is derived from a single fencing token, so it describes only the server that issued the token. */
 const UNSEEN_CLOCKS = 'This check cannot see the clocks of replicas or other nodes.';
 
+/** Roughly how long it takes to promote a replica and to reconnect, once a crash has been detected. */
+const PROMOTION_MS = 2000;
+/** A Cluster node may ping a peer only after half of `cluster-node-timeout`, and then waits for the whole timeout. */
+const CLUSTER_DETECTION_FACTOR = 1.5;
+/** An outage can begin just before a renewal is due, when only two thirds of the TTL are left. */
+const TTL_PER_OUTAGE = 1.5;
+
 /** The checks by name, in the order of the report. A check that has nothing to judge returns no verdict. */
 const CHECKS: Record<string, (observations: Observations) => Verdict[]> = {
     connection: checkConnections,
@@ -16,7 +23,7 @@ const CHECKS: Record<string, (observations: Observations) => Verdict[]> = {
     clock: checkClock,
     eviction: checkEviction,
     restart: checkRestart,
-    failover: checkFailover,
+    failover: (observations) => [...checkFailover(observations), ...checkFailoverTime(observations)],
 };
 
 export function runChecks(observations: Observations): Finding[] {
@@ -94,4 +101,29 @@ function checkEviction({ primaries }: Observations): Verdict[] {
             return warning(`${address} will evict locks if it gets a memory limit (${policy}).`, remedy);
         return error(`${address} evicts locks when it reaches maxmemory (${policy}).`, remedy);
     });
+}
+
+/** Judges the server that is slowest to detect a crash, because the failover may need its vote. */
+function checkFailoverTime({ settings: { topology, ttl }, sentinels, primaries }: Observations): Verdict[] {
+    const timeouts = [
+        ...sentinels.flatMap((sentinel) => (sentinel.status === 'answered' ? (sentinel.downAfterMs ?? []) : [])),
+        ...primaries.flatMap(({ nodeTimeoutMs }) => nodeTimeoutMs ?? []),
+    ];
+    if (timeouts.length === 0) return [];
+    const timeoutMs = Math.max(...timeouts);
+    const [setting, server, detectionMs] =
+        topology === 'cluster'
+            ? ['cluster-node-timeout', 'node', Math.ceil(CLUSTER_DETECTION_FACTOR * timeoutMs)]
+            : ['down-after-milliseconds', 'Sentinel', timeoutMs];
+    const outageMs = detectionMs + PROMOTION_MS;
+    const requiredTtl = Math.ceil(TTL_PER_OUTAGE * outageMs);
+    if (ttl >= requiredTtl) return [];
+    return [
+        warning(
+            `With ${setting} at ${timeoutMs}, replacing a crashed primary can take about ${outageMs} ms. ` +
+                `A lease with a TTL of ${ttl} ms can be lost in that time.`,
+            `Lower ${setting} on every ${server} (see docs/topologies.md), or raise options.ttl above ${requiredTtl}. ` +
+                'An elected leader and redis-lock run need twice that TTL.',
+        ),
+    ];
 }

@@ -33,14 +33,22 @@ export type ConnectionObservation =
     | { readonly status: 'failed'; readonly reason: string };
 
 export type SentinelObservation =
-    /** `epoch` is undefined if an ACL hides it. */
-    | { readonly status: 'answered'; readonly address: string; readonly primary: string; readonly epoch?: number }
+    /** `epoch` and `downAfterMs` are undefined if an ACL hides them. */
+    | {
+          readonly status: 'answered';
+          readonly address: string;
+          readonly primary: string;
+          readonly epoch?: number;
+          readonly downAfterMs?: number;
+      }
     | { readonly status: 'failed'; readonly address: string; readonly reason: string };
 
 export interface PrimaryObservation {
     readonly address: string;
     /** The fields of INFO. Empty if an ACL or a proxy denies the command. */
     readonly info: Readonly<Record<string, string>>;
+    /** The `cluster-node-timeout`. Undefined outside a Cluster, and if the server hides it. */
+    readonly nodeTimeoutMs?: number;
 }
 
 export type LockingObservation =
@@ -73,8 +81,8 @@ async function observeSentinels(connection: RedisConnection): Promise<SentinelOb
         if (outcome.status === 'failed') {
             return { status: 'failed', address, reason: reasonOf(classifyFailure(outcome.error, address, 'opening')) };
         }
-        const { primary, epoch } = outcome.answer;
-        return { status: 'answered', address, primary: formatAddress(primary), epoch };
+        const { primary, epoch, downAfterMs } = outcome.answer;
+        return { status: 'answered', address, primary: formatAddress(primary), epoch, downAfterMs };
     });
 }
 
@@ -161,7 +169,14 @@ async function observePrimary(primary: Primary, { isCluster }: RedisConnection):
     const fields = [...String(reply).matchAll(/^(\w+):(.*)$/gm)].map(
         ([, name = '', value = '']) => [name, value] as const,
     );
-    return { address: primary.address, info: Object.fromEntries(fields) };
+    const nodeTimeoutMs = isCluster ? await readNodeTimeout(primary) : undefined;
+    return { address: primary.address, info: Object.fromEntries(fields), nodeTimeoutMs };
+}
+
+async function readNodeTimeout(primary: Primary): Promise<number | undefined> {
+    // ACLs and managed services often deny CONFIG, or leave settings out of its reply.
+    const reply = await primary.call('config', 'get', 'cluster-node-timeout').catch(() => undefined);
+    return Array.isArray(reply) && reply.length === 2 ? Number(reply[1]) : undefined;
 }
 
 function failed(error: unknown): { readonly status: 'failed'; readonly reason: string } {

@@ -11,7 +11,10 @@ export const PEER_DISCOVERY_MS = 2500;
 const PRIMARY_CONTACT_MS = 1200;
 
 /** The part of a report that comes from the Sentinel. */
-export type Answer = Omit<Report, 'location' | 'isSeed'>;
+export interface Answer extends Omit<Report, 'location' | 'isSeed'> {
+    /** The `down-after-milliseconds` of the primary, for `redis-lock doctor`. Undefined if an ACL hides it. */
+    readonly downAfterMs?: number;
+}
 
 /** A `+switch-master` message. */
 export interface Failover {
@@ -104,6 +107,7 @@ function parseAnswer([address, details, peers = [], id]: Replies): Answer {
         id,
         primary: toLocation(...address),
         epoch: details && Number(field(details, 'config-epoch')),
+        downAfterMs: details && Number(field(details, 'down-after-milliseconds')),
         peers: peers.map((peer) => ({
             id: field(peer, 'runid'),
             location: toLocation(field(peer, 'ip'), field(peer, 'port')),
