@@ -98,12 +98,13 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
             `${state} but options.replicas is ${required}, so a lock can have two holders after a failover.`,
             `Set options.replicas to the number of replicas on all clients. ${COUNT_ALL_REPLICAS} ` +
                 'Locking then stops while a replica is down, ' +
-                'except on a newly promoted primary, which may grant locks without replicas.',
+                'although a replica that is promoted for the first time may grant locks alone.',
         );
     }
     if (connected < required) {
         return warning(
-            `${state} but options.replicas is ${required}, so it grants no locks unless it was just promoted.`,
+            `${state} but options.replicas is ${required}, so it normally grants no locks. ` +
+                'A newly promoted replica may grant them, but a former primary that is promoted again waits for every replica.',
             'Restore the missing replicas, or lower options.replicas if they were removed on purpose.',
         );
     }

@@ -88,6 +88,11 @@ suite('Doctor checks', () => {
             );
         });
 
+        test('says that a promoted former primary needs all its replicas', () => {
+            const report = judge('failover', { 'options.replicas': 2 }, withReplicas(1));
+            assert.match(report, /^warning: .*a former primary that is promoted again waits for every replica/);
+        });
+
         test('counts the Redlock nodes that may fail', () => {
             assert.match(judge('failover', REDLOCK, {}, {}, {}, {}), /^ok: .* 1 of its 4 nodes/);
         });
