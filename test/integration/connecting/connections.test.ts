@@ -89,6 +89,18 @@ suite('Connections', () => {
             await redis.client.call('ACL', 'SETUSER', 'app', 'on', '>first', '~*', '&*', '+@all');
         });
 
+        for (const [description, entry] of [
+            ['a list of seeds', { 'redis.0.host': 'first', 'redis.1.host': 'second' }],
+            ['a blank host', { 'redis.host': '', 'redis.port': 6379 }],
+        ] as const) {
+            test(`says that a discovery entry with ${description} has no address`, async () => {
+                const discovery = new MemoryDiscovery();
+                discovery.readConnections(toConfig(entry));
+                const error = await assertRejects(openWithReferences(settings, DISCOVERY, discovery), 'BAD_OPTION');
+                assert.include(error.message, '"redis", but the discovery entry for this key has no address');
+            });
+        }
+
         test('rejects an unknown store key', async () => {
             const opening = openWithReferences({ ...settings, 'credential.store_key': 'other' }, ...references);
             assert.include((await assertRejects(opening, 'NO_CREDENTIAL')).message, 'credential.store_key');
