@@ -23,7 +23,7 @@ async function assertFailsLikeAcquire(lock: RedisLock, code: string, key = 'key'
 }
 
 function waitUntilHealthy(lock: RedisLock): Promise<void> {
-    return waitFor(async () => (await Promise.allSettled([lock.checkHealth(null)]))[0].status, 'fulfilled');
+    return waitFor(async () => (await Promise.allSettled([lock.checkHealth()]))[0].status, 'fulfilled');
 }
 
 function setMaxMemory({ client }: RedisServer, bytes: number): Promise<unknown> {
