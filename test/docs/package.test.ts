@@ -275,6 +275,16 @@ suite('Packed package', function () {
         );
     });
 
+    test('contains every file that its examples import', () => {
+        const paths = project.tarball.files.map(({ path }) => path);
+        const examples = paths.filter((path) => /^examples\/.*\.ts$/.test(path));
+        const imports = examples.flatMap((path) =>
+            [...read(path).matchAll(/from '(\..*)'/g)].map(([, name]) => join(dirname(path), `${name}.ts`)),
+        );
+        assert.isNotEmpty(imports);
+        assert.includeMembers(paths, imports);
+    });
+
     // It is the only script that npm runs when it installs from a git address.
     test('is built from a fresh checkout by the prepare script', () => {
         const checkout = mkdtempSync(join(tmpdir(), 'docs-checkout-'));
