@@ -1,6 +1,7 @@
 ---
 # A lock that admits no second holder when Redis restarts or fails over once. Every process must use the same options.
 # docs/guarantees.md#restart-and-failover gives the conditions and the costs.
+# Use a server that holds little other data, with the settings that docs/topologies.md#restarts-and-failovers names.
 - descriptor: "pip-services:lock:redis:default:1.0"
   # This address must always lead to the primary. The options below also work with Sentinel and Cluster.
   connection:

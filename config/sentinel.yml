@@ -1,5 +1,6 @@
 ---
 # A lock on a primary that is managed by Redis Sentinel. docs/topologies.md#sentinel explains how to set it up safely.
+# Apply docs/topologies.md#server-settings-for-sentinel, or a crash of the primary ends every lease.
 - descriptor: "pip-services:lock:redis:default:1.0"
   # List every Sentinel by a stable host name. Do not list the Redis servers.
   connections:
