@@ -130,6 +130,7 @@ export type LockCallback<T> = (lease: Lease) => Promise<T> | T;
 
 /**
  * The result of `tryWithLock`. If `acquired` is true, the callback has run, and `result` is what it returned. If it is
- * false, another caller had the lock, and the callback has not run.
+ * false, another caller had the lock, and the callback has not run. That caller may have left since: a call for many keys
+ * can find one key busy, and then run out of time while it collects the keys one by one.
  */
 export type TryWithLockResult<T> = { acquired: true; result: T } | { acquired: false };
