@@ -116,6 +116,15 @@ export class Client {
         return this.#lease === undefined || (this.#lease.isHeld() && (await this.#lease.release()));
     }
 
+    /** Takes a lock and wins an election on the first primary, both with the default options. */
+    async holdAndLead(): Promise<{ holder: Package.Lease; leader: Package.Lease }> {
+        const [tag = ''] = this.#tags;
+        return {
+            holder: await this.#lock.acquire(null, this.#newKey(tag)),
+            leader: await new Promise((onElected) => void this.#lock.campaign(null, this.#newKey(tag), onElected)),
+        };
+    }
+
     close(): Promise<void> {
         return this.#lock.close(null);
     }

@@ -27,7 +27,11 @@ export class Server {
     #process: ChildProcess | undefined;
     #client: Redis | undefined;
 
-    constructor(password?: string) {
+    /** @param settings if given, the server differs from a stock one by these directives, instead of by {@link tuning} */
+    constructor(
+        password?: string,
+        protected readonly settings?: readonly string[],
+    ) {
         this.#password = password;
     }
 
@@ -136,12 +140,12 @@ export class Server {
 
     /** The directives that depend on the kind of server. */
     protected directives(): string[] {
-        return [
-            'save ""',
-            `masterauth "${this.#password ?? ''}"`,
-            'repl-diskless-sync-delay 0',
-            'repl-ping-replica-period 1',
-        ];
+        return [`masterauth "${this.#password ?? ''}"`];
+    }
+
+    /** The directives that keep a scenario short and predictable. */
+    protected tuning(): string[] {
+        return ['save ""', 'repl-diskless-sync-delay 0', 'repl-ping-replica-period 1'];
     }
 
     #writeConfigFile(password = ''): string {
@@ -154,6 +158,7 @@ export class Server {
             'protected-mode no',
             `requirepass "${password}"`,
             ...this.directives(),
+            ...(this.settings ?? this.tuning()),
         ];
         writeFileSync(path, lines.join('\n'));
         return path;

@@ -9,6 +9,8 @@ const NODE_TIMEOUT_MS = 1500;
 
 export interface NodeOptions {
     readonly password?: string;
+    /** If given, the nodes are stock servers apart from these directives. */
+    readonly settings?: readonly string[];
     /** Which traffic goes through the node's `relay`: that of the clients, or that of the Cluster bus. */
     readonly relayed?: 'clients' | 'bus';
     /** The delay of the relayed replies. */
@@ -23,7 +25,7 @@ export class Node extends Server {
     #relay: Relay | undefined;
 
     constructor(options: NodeOptions = {}) {
-        super(options.password);
+        super(options.password, options.settings);
         this.#options = options;
         this.#announced = {
             port: options.relayed === 'clients' ? PORT + 1 : PORT,
@@ -69,12 +71,14 @@ export class Node extends Server {
         return [
             ...super.directives(),
             'cluster-enabled yes',
-            `cluster-node-timeout ${NODE_TIMEOUT_MS}`,
-            'cluster-allow-replica-migration no',
             `cluster-announce-ip ${this.host}`,
             `cluster-announce-port ${this.#announced.port}`,
             `cluster-announce-bus-port ${this.#announced.busPort}`,
         ];
+    }
+
+    protected override tuning(): string[] {
+        return [...super.tuning(), `cluster-node-timeout ${NODE_TIMEOUT_MS}`, 'cluster-allow-replica-migration no'];
     }
 
     #startRelay(host: string): void {

@@ -16,19 +16,27 @@ const FAILOVER_TIMEOUT_MS = 40_000;
  */
 export class Group {
     /** `original` and `replica` are the roles at the start. A failover changes only `primary`. */
-    readonly original = new Server();
-    readonly replica = new Server();
-    primary = this.original;
+    readonly original: Server;
+    readonly replica: Server;
+    primary: Server;
     readonly template: Template;
     readonly sentinels: readonly [Sentinel, Sentinel, Sentinel];
     /** When the Sentinels replaced a primary that was still running. */
     replacedAt: number | undefined;
     readonly #outsiders = new Set<Server>();
 
-    /** @param epoch how many failovers the group has had in its past */
-    constructor(epoch = 0) {
+    /**
+     * @param epoch how many failovers the group has had in its past
+     * @param settings if given, the servers and the Sentinels are stock ones apart from these directives
+     */
+    constructor(epoch = 0, settings?: readonly string[]) {
+        const ofSentinels = settings?.filter((line) => line.startsWith('sentinel '));
+        const ofServers = settings?.filter((line) => !line.startsWith('sentinel '));
+        this.primary = this.original = new Server(undefined, ofServers);
+        this.replica = new Server(undefined, ofServers);
         this.template = { primary: this.original, epoch };
-        this.sentinels = [new Sentinel(this.template), new Sentinel(this.template), new Sentinel(this.template)];
+        const newSentinel = (): Sentinel => new Sentinel(this.template, ofSentinels);
+        this.sentinels = [newSentinel(), newSentinel(), newSentinel()];
     }
 
     get members(): Server[] {

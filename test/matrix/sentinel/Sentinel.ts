@@ -19,18 +19,21 @@ export interface Template {
 export class Sentinel extends Server {
     /** If a Sentinel keeps its id at a new address, its peers forget the old address. */
     id = newId();
-    protected override readonly flags = ['--sentinel', '--maxclients', String(MAX_CLIENTS)];
+    protected override readonly flags = ['--sentinel'];
     #fillers: Socket[] = [];
 
-    constructor(public template: Template) {
-        super();
+    constructor(
+        public template: Template,
+        settings?: readonly string[],
+    ) {
+        super(undefined, settings);
     }
 
     override async start(host?: string): Promise<this> {
         await super.start(host);
         // By default, a Sentinel pauses for 30 s after a CPU stall. The other periods keep their defaults, because they
         // decide for how long a replaced primary accepts writes.
-        await this.call('sentinel debug tilt-period 100');
+        if (this.settings === undefined) await this.call('sentinel debug tilt-period 100');
         return this;
     }
 
@@ -77,11 +80,17 @@ export class Sentinel extends Server {
         return [
             `myid ${this.id}`,
             `monitor ${NAME} ${primary.host} ${PORT} 2`,
-            `down-after-milliseconds ${NAME} 2000`,
-            `failover-timeout ${NAME} 4000`,
             `config-epoch ${NAME} ${epoch}`,
             `current-epoch ${epoch}`,
         ].map((line) => `sentinel ${line}`);
+    }
+
+    protected override tuning(): string[] {
+        return [
+            `maxclients ${MAX_CLIENTS}`,
+            `sentinel down-after-milliseconds ${NAME} 2000`,
+            `sentinel failover-timeout ${NAME} 4000`,
+        ];
     }
 }
 

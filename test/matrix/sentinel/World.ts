@@ -13,6 +13,8 @@ export interface WorldOptions extends UnshardedOptions {
     readonly seeds?: (world: World) => readonly string[];
     /** How many failovers our group has had in its past. The default is 0. */
     readonly epoch?: number;
+    /** If given, our servers and Sentinels are stock ones apart from these directives. */
+    readonly settings?: readonly string[];
 }
 
 /** The servers and clients of one Sentinel scenario. */
@@ -38,7 +40,7 @@ export class World implements Stage {
     }
 
     static async start(options: WorldOptions): Promise<World> {
-        return new World(options, await new Group(options.epoch).startWithGuards());
+        return new World(options, await new Group(options.epoch, options.settings).startWithGuards());
     }
 
     get replacedAt(): number | undefined {

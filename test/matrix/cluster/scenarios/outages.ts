@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { advisedSettings, crashUnderLeases } from '../../advisedSettings';
 import { checkDials } from '../../checks';
 import { TAGS } from '../../keys';
 import { all, until } from '../../steps';
@@ -10,6 +11,11 @@ const SEED_REDIAL_MS = 4000;
 
 /** Nodes fail or refuse the clients, and keep their addresses. */
 export const OUTAGES: Scenarios = {
+    'advised-settings': {
+        settings: advisedSettings('Cluster'),
+        replicas: 3,
+        fault: ({ first, clients }) => crashUnderLeases(first, clients),
+    },
     'twelve-seeds-wrong-password': {
         replicas: 9,
         seeds: allNodes,

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { advisedSettings, crashUnderLeases } from '../../advisedSettings';
 import { checkDials, SENTINEL_REFRESH_MS } from '../../checks';
 import { all, until } from '../../steps';
 import { OLD_CLIENTS } from '../../unsharded';
@@ -7,6 +8,15 @@ import type { Scenarios } from './common';
 
 /** For a while, no Sentinel names a working primary. The failed attempts must neither end a client, nor leave listeners behind. */
 export const OUTAGES: Scenarios = {
+    'advised-settings': {
+        settings: advisedSettings('Sentinel').map((line) => line.replace('orders-production', NAME)),
+        activities: OLD_CLIENTS,
+        async fault({ ours, clients }) {
+            const violations = await crashUnderLeases(ours.original, clients);
+            await ours.waitForFailover();
+            return violations;
+        },
+    },
     'long-without-primary': {
         mayLoseLease: true,
         async fault({ ours, clients }) {
