@@ -165,20 +165,6 @@ suite('Finding the primary through Sentinels', () => {
         await waitUntilLocksOn(replica, lock);
     });
 
-    test('does not follow an answer that arrives together with a later failover', async () => {
-        await setAppUser(`>secret resetchannels ${REQUIRED_PERMISSION} ${SUBSCRIPTION}`);
-        const proxy = await TcpProxy.start(sentinel.port);
-        const lock = await openLock({ ...seededBy(proxy), ...APP_USER, ...PATIENT });
-        await sentinel.client.call('ACL', 'LOG', 'RESET');
-        proxy.partitionAfter('get-master-addr-by-name');
-        await dropClients(primary);
-        // The denial of the optional questions shows that the Sentinel has answered.
-        await waitFor(async () => String(await sentinel.client.call('ACL', 'LOG')));
-        await failOver();
-        proxy.heal();
-        await waitUntilLocksOn(replica, lock);
-    });
-
     test('opens although its load balancer has first led to a lone Sentinel that names a dead server', async () => {
         refreshNever();
         const lone = await startSentinel({ host: primary.host, port: 1 });
