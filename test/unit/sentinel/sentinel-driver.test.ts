@@ -1,10 +1,19 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
+import type { ClientEvents } from '../../../src/connect/ioredis/clientEvents';
 import type { Answer, SentinelConnection } from '../../../src/connect/ioredis/sentinel/SentinelConnection';
 import { SentinelDriver } from '../../../src/connect/ioredis/sentinel/SentinelDriver';
 import { afterTest } from '../../support/hooks';
 import { stubTime } from '../../support/stubTime';
+
+const IGNORED_EVENTS: ClientEvents = {
+    onError: () => undefined,
+    onPrimaryLost: () => undefined,
+    onReady: () => undefined,
+    onClusterReplaced: () => undefined,
+    onResetUnavailable: () => undefined,
+};
 
 /** Each Sentinel is one letter, which is both its id and its host. One without peers has just been reset. */
 function answer(id: string, peers: string, primary: string): Answer {
@@ -19,7 +28,12 @@ function answer(id: string, peers: string, primary: string): Answer {
 }
 
 /** A real Sentinel counts as new for only 2.5 s, which a slow machine could miss. These seeds keep their answers. */
-function driverFor(...answers: Answer[]): { driver: SentinelDriver; dialed: string[]; silent: Set<string> } {
+function driverFor(...answers: Answer[]): {
+    driver: SentinelDriver;
+    client: Redis;
+    dialed: string[];
+    silent: Set<string>;
+} {
     const silent = new Set<string>();
     const dialed: string[] = [];
     const connect = ({ host }: { host: string }): SentinelConnection => {
@@ -27,8 +41,9 @@ function driverFor(...answers: Answer[]): { driver: SentinelDriver; dialed: stri
         const connection: Partial<SentinelConnection> = {
             async ask() {
                 if (silent.has(host)) await new Promise(() => undefined);
-                return answers.find(({ id }) => id === host) ?? assert.fail('No Sentinel has this address.');
+                return { ...(answers.find(({ id }) => id === host) ?? assert.fail('No Sentinel has this address.')) };
             },
+            takesQuestions: true,
             ended: new Promise(() => undefined),
             onFailover: () => undefined,
             close: () => undefined,
@@ -43,7 +58,7 @@ function driverFor(...answers: Answer[]): { driver: SentinelDriver; dialed: stri
         'test',
     );
     afterTest(() => driver.close());
-    return { driver, dialed, silent };
+    return { driver, client, dialed, silent };
 }
 
 suite('A Sentinel client that reconnects', () => {
@@ -56,6 +71,28 @@ suite('A Sentinel client that reconnects', () => {
         assert.strictEqual(driver.address, 'test (primary ours:1)');
         await vote;
     });
+
+    for (const [behavior, hasFailed, winner, dialCount] of [
+        ['dials its seed again before it returns to a primary that has failed', true, 'old', 2],
+        ['dials its seed again before it leaves a primary that has only disconnected it', false, 'new', 2],
+        ['does not dial its seed again before it leaves a primary that has failed', true, 'new', 1],
+    ] as const) {
+        test(behavior, async () => {
+            stubTime({ randomDelay: () => Infinity });
+            const seed = answer('a', '', 'old');
+            const { driver, client, dialed } = driverFor(seed);
+            driver.start(60_000, IGNORED_EVENTS);
+            await driver.findPrimary();
+            client.emit('ready');
+            if (hasFailed) client.emit('error', new Error('read ETIMEDOUT'));
+            client.emit('close');
+            Object.assign(seed, answer('a', '', winner));
+            const { host, findAgain } = await driver.findPrimary();
+            await findAgain?.();
+            assert.strictEqual(host, winner);
+            assert.lengthOf(dialed, dialCount);
+        });
+    }
 });
 
 suite('A Sentinel client whose seeds have just been reset', () => {
