@@ -1,4 +1,5 @@
 import { once } from 'node:events';
+import type { Socket } from 'node:net';
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
 import { connectorTo } from '../../../src/connect/ioredis/sentinel/connectorTo';
@@ -27,6 +28,18 @@ suite('A connection that waits for a repeated Sentinel vote', () => {
         const proxy = await TcpProxy.start((await RedisServer.start()).port);
         await connect(proxy, async () => ({ host: proxy.host, port: proxy.port })).ping();
         assert.strictEqual(proxy.connectionCount, 1);
+    });
+
+    test('is replaced within the same attempt if the winner has closed it', async () => {
+        const server = await RedisServer.start();
+        const client = connect(server, async () => {
+            // Only the connector has the socket until the vote is over.
+            const { stream } = Reflect.get(client, 'connector') as { stream: Socket };
+            await waitFor(() => server.client.client('KILL', 'TYPE', 'NORMAL'));
+            await waitFor(() => stream.destroyed);
+            return { host: server.host, port: server.port };
+        });
+        assert.strictEqual(await client.ping(), 'PONG');
     });
 
     test('is closed if the vote fails', async () => {
