@@ -1,3 +1,4 @@
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
 import { classifyFailure } from '../../../src/connect/failures';
 import type { Fault } from '../../../src/connect/ioredis/clientEvents';
@@ -61,9 +62,13 @@ suite('The slot router', () => {
     const ownerOfKey = (): string | undefined => driver.primaryOf(KEY)?.location.host;
 
     /** Connects to the second primary only. */
-    async function open(seeds: { host: string }[] = [service], timeoutMs = NEVER_MS): Promise<void> {
+    async function open(
+        seeds: { host: string }[] = [service],
+        timeoutMs = NEVER_MS,
+        checkHostName?: () => Promise<void>,
+    ): Promise<void> {
         const locations = seeds.map(({ host }) => ({ host, port: PORT }));
-        driver = new ClusterDriver(new Dialer(locations, timeoutMs, network.createClient), 'seeds');
+        driver = new ClusterDriver(new Dialer(locations, timeoutMs, network.createClient, { checkHostName }), 'seeds');
         driver.start(NEVER_MS, {
             onError: (fault) => faults.push(fault),
             onPrimaryLost: ({ address }, { lastSeenAt }) => losses.push({ address, lastSeenAt }),
@@ -217,6 +222,21 @@ suite('The slot router', () => {
             announce([spare], [second]);
             first.kill();
             await waitFor(run, spare.host);
+        });
+
+        test('does not connect to a seed whose lookup ends after the map has been found', async () => {
+            let endLookup: (() => void) | undefined;
+            await open([{ host: service.name }], NEVER_MS, () => new Promise((resolve) => (endLookup ??= resolve)));
+            service.connectionAttempts = 0;
+            announce([spare], [second]);
+            const deliver = second.withhold(SLOTS);
+            first.kill();
+            await Promise.all([waitFor(() => endLookup), run()]);
+            deliver();
+            await waitFor(ownerOfKey, spare.host);
+            endLookup?.();
+            await nextIteration();
+            assert.strictEqual(service.connectionAttempts, 0);
         });
 
         test('lets the target of an ASK reply finish its request', async () => {
