@@ -464,6 +464,25 @@ suite('The slot router', () => {
             assert.strictEqual(replacements, 0);
         });
 
+        test('stays if the last of our nodes answers during the pause after a stalled TLS handshake', async () => {
+            stubTime({ randomDelay: () => NEVER_MS });
+            const replica = network.addNode();
+            replica.usesTls = true;
+            announce([first, replica], [second]);
+            await open([first], 200);
+            reportDown(first, replica);
+            const deliver = replica.withhold(SLOTS);
+            second.kill();
+            await waitFor(() => replica.connectionAttempts > 0 && replica.connections.size === 0);
+            deliver();
+            pointElsewhere(first);
+            first.replies['cluster info'] = 'cluster_state:ok';
+            const questions = replica.countOf(SLOTS);
+            // A second question shows that the answer to the first has kept the client from leaving.
+            await waitFor(() => replacements > 0 || replica.countOf(SLOTS) >= questions + 2);
+            assert.strictEqual(replacements, 0);
+        });
+
         test('stays if one of our nodes returns while it waits for the answer of another', async () => {
             const replica = network.addNode();
             announce([first, replica], [second]);
