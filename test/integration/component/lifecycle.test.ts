@@ -290,6 +290,15 @@ suite('Lifecycle', () => {
             await Promise.all([lock.close(null), blocker.release(), nested]);
         });
 
+        test('dequeues a nested waiter when it stops waiting for the callback', async () => {
+            const [lock, other] = [await open({ 'options.command_timeout': 1000 }), await open()];
+            await other.acquire(null, 'inner');
+            const work = lock.withLock(null, 'outer', (outer) => lock.acquire(outer, 'inner', { timeout: Infinity }));
+            await waitForWaiters(other, 'inner', 1);
+            await Promise.all([lock.close(null), assertRejects(work, 'CLOSED')]);
+            await waitForWaiters(other, 'inner', 0);
+        });
+
         test('signals a lock that was acquired while draining, before it disconnects', async () => {
             const lock = await openLock({ 'options.command_timeout': 200 }, new MemoryStore());
             const reason = lock.withLock(null, 'outer', async (outer) => {
