@@ -1,6 +1,8 @@
 import type { Lease } from '../../src/index';
 import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { parseHolderId } from '../../src/store/holderId';
+import { isSharedValue } from '../../src/store/redis/scripts';
+import { PRIORITY_TICKET } from '../../src/store/redlock/RedlockStore';
 import type { FakeServer } from './FakeServer';
 import type { Ledger, Tenure } from './Ledger';
 import type { Claim } from './ReportChecker';
@@ -143,9 +145,12 @@ export class ProgressChecker {
         };
     }
 
-    /** Whether a call for several keys that began before this time is still waiting. */
+    /** Whether a call for several keys that began before this time is still waiting, and must be served under any load. */
     hasMultiKeyWaitBefore(time: number): boolean {
-        return this.#waits.some((wait) => wait.keys.length > 1 && wait.startedAt < time && isWaiting(wait));
+        return this.#waits.some(
+            (wait) =>
+                wait.keys.length > 1 && wait.startedAt < time && isWaiting(wait) && !this.#isHiddenFromReaders(wait),
+        );
     }
 
     /** The keys have stood idle for this long between two holds, in a load with reverse nesting and one slow hold. */
@@ -215,6 +220,27 @@ export class ProgressChecker {
         if (wait.keys.some((key) => time.now <= this.#inUseUntil(key, wait) + PROMPT_MS)) return;
         if (wait.keys.some((key) => this.#isBlocked(key) || this.#mayHaveMissedExpiry(key, wait))) return;
         this.#reportViolation(`lock ${wait.keys.join()} stayed unused while ${wait.machine?.name} was waiting`);
+    }
+
+    /**
+     * Whether readers have a key for which a call has queued on another Redlock node than the first, because of a fault.
+     * New readers then overtake the call, as docs/guarantees.md says under "When a waiter is overtaken".
+     */
+    #isHiddenFromReaders(wait: Wait): boolean {
+        const { disturbedUntil, servers } = this.#simulator;
+        const isQueuedOn = ({ redis }: FakeServer, key: string): boolean => {
+            const waiters = redis.call(
+                'zrangebyscore',
+                scriptKeysFor(key)[1],
+                String(PRIORITY_TICKET + 1),
+                '+inf',
+            ) as string[];
+            return waiters.some((holderId) => this.#belongsTo({ holderId, holder: parseHolderId(holderId) }, wait));
+        };
+        const isHiddenAt = (key: string): boolean =>
+            isSharedValue(String(servers[0]?.redis.call('get', key))) &&
+            servers.findIndex((server) => isQueuedOn(server, key)) > 0;
+        return disturbedUntil > 0 && wait.keys.some(isHiddenAt);
     }
 
     /** Applies {@link multiKeyBounds}. */
