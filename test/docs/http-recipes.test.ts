@@ -5,6 +5,7 @@ import type { ClientRequest, IncomingMessage, Server, ServerResponse } from 'nod
 import type { AddressInfo } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
+import { pipeline } from 'node:stream/promises';
 import { assert } from 'chai';
 import express from 'express';
 import { fastify, type FastifyReply } from 'fastify';
@@ -173,6 +174,48 @@ suite('The response of a locked route on Fastify', () => {
         const server = await onFastify(`app.addHook('onSend', onSend); ${ROUTE}`, { lock, handler, onSend });
         const post = await listen(server, '/');
         assert.deepEqual(await responseTo(post()), { status: 200, body: 'done' });
+    });
+
+    for (const [description, handler] of [
+        ['returns it', '(request, reply) => reply.send(body())'],
+        ['returns it from an async function', 'async (request, reply) => reply.send(body())'],
+        ['awaits it', 'async (request, reply) => { await reply.send(body()); }'],
+        ['returns it under a second lock', "lockedRoute(lock, () => 'other', (request, reply) => reply.send(body()))"],
+    ]) {
+        for (const delay of ['stream', 'onSend hook']) {
+            test(`does not keep the lock through a slow ${delay} if the handler ${description}`, async () => {
+                const stream = new PassThrough();
+                const body = (): unknown => {
+                    void released().then(
+                        () => stream.end('done'),
+                        () => stream.end('still locked'),
+                    );
+                    return stream;
+                };
+                const hook = delay === 'stream' ? '' : "app.addHook('onSend', (_, __, payload) => text(payload));";
+                const code = `${hook} app.post('/', lockedRoute(lock, () => '${KEY}', ${handler}));`;
+                const post = await listen(await onFastify(code, { lock, body, text }), '/');
+                assert.deepEqual(await responseTo(post()), { status: 200, body: 'done' });
+            });
+        }
+    }
+
+    test('is streamed under the lock if the handler awaits its pipeline', async () => {
+        async function* source(): AsyncGenerator<string> {
+            await yieldToEventLoop();
+            yield String(await isLocked(lock, KEY));
+        }
+        const handler = (reply: FastifyReply): Promise<void> => pipeline(source, reply.raw);
+        const post = await listen(await onFastify(ROUTE, { lock, handler }), '/');
+        assert.deepEqual(await responseTo(post()), { status: 200, body: 'true' });
+        await released();
+    });
+
+    test("can come from Fastify's `this`", async () => {
+        const code = `app.decorate('greeting', 'hello');
+            app.post('/', lockedRoute(lock, () => '${KEY}', function () { return this.greeting; }));`;
+        const post = await listen(await onFastify(code, { lock }), '/');
+        assert.deepEqual(await responseTo(post()), { status: 200, body: 'hello' });
     });
 
     // Compression also turns a response into a stream.
