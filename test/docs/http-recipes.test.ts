@@ -147,6 +147,36 @@ for (const [title, createApp, route, body] of [
     });
 }
 
+suite('A locked route whose client falls silent during an upload', () => {
+    for (const [framework, createApp, parser] of [
+        ['Express', onExpress, ''],
+        ['Fastify', onFastify, "app.addContentTypeParser('*', async () => undefined);"],
+    ] as const) {
+        test(`frees its key on ${framework}`, async () => {
+            const lock = await openLock({}, new MemoryStore());
+            // Makes the recipe's limit pass a hundred times as fast.
+            const withLock = (...[context, key, options, callback]: Parameters<RedisLock['withLock']>): unknown =>
+                lock.withLock(
+                    context,
+                    key,
+                    { ...options, maxHoldTime: (options.maxHoldTime ?? Infinity) / 100 },
+                    callback,
+                );
+            let upload: Promise<string> | undefined;
+            const handler = (request: IncomingMessage & { raw?: IncomingMessage }): unknown =>
+                (upload = text(request.raw ?? request));
+            const code = `${parser} app.post('/', lockedRoute(lock, () => '${KEY}', handler));`;
+            const server = await createApp(code, { lock: { withLock }, handler }, yieldToEventLoop);
+            await listen(server, '/');
+            const { port } = server.address() as AddressInfo;
+            const client = httpRequest({ host: '127.0.0.1', port, method: 'POST', agent: false });
+            client.on('error', () => undefined).write('The first part');
+            await waitFor(() => upload !== undefined);
+            await waitFor(() => isLocked(lock, KEY), false);
+        });
+    }
+});
+
 suite('The response of a locked route on Fastify', () => {
     const ROUTE = `app.post('/', lockedRoute(lock, () => '${KEY}', (request, reply) => handler(reply)));`;
     let lock: RedisLock;
