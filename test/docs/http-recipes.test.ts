@@ -69,8 +69,9 @@ for (const [title, createApp, route, body] of [
 ] as const) {
     suite(title, () => {
         let lock: RedisLock;
+        let store: MemoryStore;
         let post: () => ClientRequest;
-        let work: () => Promise<unknown>;
+        let work: (signal: AbortSignal) => Promise<unknown>;
         let authenticate: Middleware;
         let responses: ServerResponse[];
         /** For each call of `withLock` that has ended, `completed` or the code of its error. */
@@ -83,9 +84,11 @@ for (const [title, createApp, route, body] of [
         }
 
         setup(async () => {
-            lock = await openLock({}, new MemoryStore());
+            store = new MemoryStore();
+            lock = await openLock({}, store);
             [work, authenticate, responses, outcomes] = [yieldToEventLoop, yieldToEventLoop, [], []];
-            const scope = { lock: { withLock }, orders: { ship: () => work(), cancel: () => work() } };
+            const change = (_id: string, { signal }: { signal: AbortSignal }): unknown => work(signal);
+            const scope = { lock: { withLock }, orders: { ship: change, cancel: change } };
             const server = await createApp(recipeWith(route), scope, (response) => {
                 responses.push(response);
                 return authenticate(response);
@@ -100,6 +103,15 @@ for (const [title, createApp, route, body] of [
         test('answers LOCK_TIMEOUT with 409', async () => {
             work = () => lock.acquire(null, KEY, { timeout: 0 });
             assert.include(await responseTo(post()), { status: 409 });
+        });
+
+        test('answers with 500 if the work completes after the lock has been lost', async () => {
+            work = (signal) => {
+                store.loseLock(KEY);
+                return waitFor(() => signal.aborted);
+            };
+            assert.include(await responseTo(post()), { status: 500 });
+            assert.deepEqual(outcomes, ['LOCK_LOST']);
         });
 
         test('serves POST requests that have to wait after their body has been read', async () => {
