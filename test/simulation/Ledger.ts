@@ -51,6 +51,8 @@ export class Ledger implements ServerObserver {
     readonly overtakenCalls: ScriptCall[] = [];
     /** The holder ids for which `forceRelease` has been called. */
     readonly forcedHolderIds = new Set<string>();
+    /** The holder ids to which a restart or a failover has given back a lock that they had released or passed on. */
+    readonly restoredHolderIds = new Set<string>();
     readonly #time: VirtualTime;
     readonly #records = new Map<FakeServer, ServerRecord>();
     #failover: { readonly deposed: FakeServer; readonly promoted: FakeServer } | undefined;
@@ -185,6 +187,7 @@ export class Ledger implements ServerObserver {
             // Old data brings back holders and waiters whose releases have already been confirmed.
             const waiters = server.redis.call('zrange', scriptKeysFor(key)[1], '0', '-1') as string[];
             for (const holderId of [...restored.keys(), ...waiters]) strays.add(holderId);
+            for (const holderId of restored.keys()) this.restoredHolderIds.add(holderId);
             this.update(server, key);
         }
     }

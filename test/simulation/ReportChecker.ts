@@ -1,5 +1,6 @@
 import { isLockError } from '../../src/index';
 import type { Lease } from '../../src/index';
+import { parseHolderId } from '../../src/store/holderId';
 import type { FakeServer } from './FakeServer';
 import type { Ledger, Tenure } from './Ledger';
 import type { Simulator } from './Simulator';
@@ -153,7 +154,11 @@ export class ReportChecker {
         const hasSecondGrant = this.#ledger.overtakenCalls.some(
             ({ args: [holderId = ''], script }) => script === 'ACQUIRE' && ownerOf(holderId) === owner,
         );
-        if (!hasSecondGrant && !this.#mayHaveForgotten(key, owner))
+        // Another known limitation: old data can bring back the lock as it was before `resume`, even after the job has ended.
+        const isOriginal = (holderId: string): boolean =>
+            ownerOf(holderId) === owner && !parseHolderId(holderId)?.isResumed;
+        const isRestored = this.#simulator.replicas === 0 && [...this.#ledger.restoredHolderIds].some(isOriginal);
+        if (!hasSecondGrant && !isRestored && !this.#mayHaveForgotten(key, owner))
             this.#reportViolation(`lock ${key} was resumed twice`);
     }
 
