@@ -62,11 +62,12 @@ function driverFor(...answers: Answer[]): {
 }
 
 suite('A Sentinel client that reconnects', () => {
-    test('names the primary in its messages while only one of its Sentinels is silent', async () => {
+    test('names the primary in its messages while an answer is on its way, and while only one Sentinel is silent', async () => {
         const { driver, silent } = driverFor(answer('a', 'b', 'ours'), answer('b', 'a', 'ours'));
         await driver.findPrimary();
         silent.add('b');
         const vote = driver.findPrimary();
+        assert.strictEqual(driver.address, 'test (primary ours:1)');
         await nextIteration();
         assert.strictEqual(driver.address, 'test (primary ours:1)');
         await vote;
