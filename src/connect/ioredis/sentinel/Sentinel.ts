@@ -28,6 +28,9 @@ const MAX_RETRY_DELAY_MS = 2000;
 const FIRST_PAUSE_LIMIT_MS = 1250;
 const MAX_PAUSE_LIMIT_MS = 20_000;
 
+/** Connections that fail for less time than this may be due to a restart, or to a password that we have yet to look up. */
+const LASTING_FAILURE_MS = 10_000;
+
 /** The result of the latest attempt to ask a Sentinel. It is `pending` only until the first attempt has ended. */
 export type Outcome = { readonly status: 'pending' } | SettledOutcome;
 
@@ -56,8 +59,9 @@ export class Sentinel {
     readonly #backoff = new Backoff(MAX_RETRY_DELAY_MS);
     #outcome: Outcome = { status: 'pending' };
     #lastFailover: Failover | undefined;
-    /** The error with which the Sentinel has denied us access, until it accepts a new connection again. */
-    #denial: unknown;
+    /** When the first dial failed, if none has succeeded since. */
+    #failingSince: number | undefined;
+    #lastingFailure: unknown;
     /** The connection over which we learn of a failover: by its subscription, or by polling. */
     #watch: SentinelConnection | undefined;
     /** The question that is in progress on the watch. */
@@ -82,11 +86,11 @@ export class Sentinel {
     }
 
     /**
-     * Why we cannot rely on this Sentinel, or undefined if we can. A changed password counts although the watch still
-     * answers, because we could not replace that connection.
+     * The latest error if new connections keep failing, and otherwise undefined. The watch may still answer, as it does
+     * after a change of the password, but we could not replace it.
      */
-    get failure(): unknown {
-        return this.#outcome.status === 'failed' ? this.#outcome.error : this.#denial;
+    get lastingFailure(): unknown {
+        return this.#lastingFailure;
     }
 
     /** When the latest attempt to connect began, on the monotonic clock. */
@@ -168,7 +172,7 @@ export class Sentinel {
         this.#dial = undefined;
         if (outcome.status === 'failed') return this.#onDialFailed(connection, outcome.error);
         this.#pauseLimitMs = FIRST_PAUSE_LIMIT_MS;
-        this.#denial = undefined;
+        this.#failingSince = this.#lastingFailure = undefined;
         this.#startWatching(connection);
         this.#setOutcome(this.#withFailoverSince(knownFailover, outcome));
     }
@@ -179,10 +183,9 @@ export class Sentinel {
             this.#pauseLimitMs = Math.min(2 * this.#pauseLimitMs, MAX_PAUSE_LIMIT_MS);
         }
         connection.close();
-        if (isAccessDenied(error)) {
-            this.#denial = error;
-            this.#owner.onAccessDenied();
-        }
+        this.#failingSince ??= monotonicNow();
+        if (monotonicNow() - this.#failingSince >= LASTING_FAILURE_MS) this.#lastingFailure = error;
+        if (isAccessDenied(error)) this.#owner.onAccessDenied();
         if (this.#watch?.takesQuestions) {
             // As long as the Sentinel answers over the watch, a new connection can wait for the next refresh.
             this.#scheduleRefresh();
