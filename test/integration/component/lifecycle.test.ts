@@ -299,6 +299,24 @@ suite('Lifecycle', () => {
             await waitForWaiters(other, 'inner', 0);
         });
 
+        test('releases a lock that was acquired while draining before it dequeues a nested waiter', async () => {
+            const store = new MemoryStore();
+            const lock = await openLock({ 'options.command_timeout': 200 }, store);
+            await lock.acquire(null, 'busy', { autoRenew: false });
+            const releasedKeys: string[] = [];
+            const release = store.release.bind(store);
+            store.release = (request) => {
+                releasedKeys.push(request.key);
+                return release(request);
+            };
+            await lock.withLock(null, 'outer', async (outer) => {
+                const waiter = assertRejects(lock.acquire(outer, 'busy'), 'CLOSED');
+                await waitForWaiters(lock, 'busy', 1);
+                await Promise.all([lock.close(null), lock.acquire(outer, 'late'), waiter]);
+            });
+            assert.deepEqual(releasedKeys.slice(-3), ['late', 'busy', 'outer']);
+        });
+
         test('signals a lock that was acquired while draining, before it disconnects', async () => {
             const lock = await openLock({ 'options.command_timeout': 200 }, new MemoryStore());
             const reason = lock.withLock(null, 'outer', async (outer) => {
