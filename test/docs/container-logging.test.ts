@@ -33,6 +33,19 @@ function createContainer(yaml: string): Container {
     return container;
 }
 
+/** Makes a YAML file lead to this server, and starts the Sentinels that the file names. */
+async function pointTo({ host, port }: RedisServer, yaml: string): Promise<string> {
+    let result = yaml.replaceAll('localhost', host).replaceAll(/\b6379/g, String(port));
+    for (const [address] of yaml.matchAll(/sentinel-\d:26379/g)) {
+        const sentinel = await RedisServer.start(
+            ['--sentinel'],
+            `sentinel monitor orders-production ${host} ${port} 2`,
+        );
+        result = result.replace(address, `${sentinel.host}:${sentinel.port}`);
+    }
+    return result;
+}
+
 /** Collects what is written to the console until the end of the test. */
 function captureConsole(): () => string {
     let output = '';
@@ -50,8 +63,7 @@ suite('Container configurations', () => {
             test(`number ${index + 1} of ${page} logs an outage`, async () => {
                 const redis = await RedisServer.start();
                 const output = captureConsole();
-                const { host, port } = redis;
-                const container = createContainer(yaml.replaceAll('localhost', host).replaceAll('6379', String(port)));
+                const container = createContainer(await pointTo(redis, yaml));
                 await container.open(context);
                 afterTest(() => container.close(context));
                 assert.include(output(), 'Connected to Redis');
