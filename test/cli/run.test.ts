@@ -362,7 +362,8 @@ suite('redis-lock run', () => {
             await waitFor(() => pids.test(cli.stdout));
             const [, cliPid, jobPid] = pids.exec(cli.stdout) ?? [];
             const job = { cli, key, cliPid: Number(cliPid), jobPid: Number(jobPid) };
-            afterTest(() => [job.jobPid, job.cliPid].filter(isRunning).forEach((pid) => process.kill(pid, 'SIGKILL')));
+            // Unlike process.kill, the command does not throw if the supervisor has just exited together with its job.
+            afterTest(() => spawnSync('kill', ['-KILL', ...[job.jobPid, job.cliPid].filter(isRunning).map(String)]));
             return job;
         }
 
