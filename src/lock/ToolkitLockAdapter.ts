@@ -48,10 +48,10 @@ export class ToolkitLockAdapter implements ILock {
         try {
             validateContext(context);
             validateKey(context, key);
-            const lease = this.#leases.take(context, key);
-            if (lease !== undefined) {
-                if (!lease.isHeld()) this.#warnIfContextIsShared(context, key);
-                await lease.releaseDirectly();
+            const match = this.#leases.take(context, key);
+            if (match !== undefined) {
+                if (match.isContextShared) this.#warnOfSharedContext(context, key);
+                await match.lease.releaseDirectly();
             } else if (this.#leases.isCallerMismatch(context, key)) {
                 const message = 'releaseLock did nothing: lock %s is held under a different context';
                 this.#sessions.telemetry.log('warn', { context, keys: key }, message, formatKeys([key]));
@@ -90,11 +90,11 @@ export class ToolkitLockAdapter implements ILock {
         return budget;
     }
 
-    #warnIfContextIsShared(context: LockContext, key: string): void {
-        if (!this.#leases.isShared(context, key)) return;
+    #warnOfSharedContext(context: LockContext, key: string): void {
         const message =
-            'Lock %s was released late under a context that callers share. ' +
-            "Such a release can free another caller's lock. Give each request its own context, or use withLock.";
+            'Lock %s was released under a context that callers seem to share. ' +
+            "A release after a failed acquisition, or after the TTL, can then free another caller's lock. " +
+            'Give each request its own trace id and its own context, or use withLock.';
         this.#sessions.telemetry.warnOnce({ context, keys: key }, message, formatKeys([key]));
     }
 }

@@ -396,6 +396,6 @@ suite('Cost at scale', () => {
         registry.add(null, 'key', expired);
         registry.add(null, 'key', live);
         for (let index = 0; index < 20_000; index++) registry.add(null, `event:${index}`, live);
-        assert.strictEqual(registry.take(null, 'key'), expired);
+        assert.strictEqual(registry.take(null, 'key')?.lease, expired);
     });
 });

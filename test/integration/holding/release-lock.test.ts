@@ -42,6 +42,11 @@ suite('releaseLock', () => {
         return (await redis.client.exists(key)) === 0;
     }
 
+    async function sharedContextWarnings(): Promise<string[]> {
+        await nextIteration();
+        return warnings.filter((warning) => /own context, or use withLock/.test(warning));
+    }
+
     for (const [description, createOwner, createOther] of DISTINCT_CALLERS) {
         suite(`with ${description}`, () => {
             test("a refused caller cannot release the owner's locks", async () => {
@@ -102,19 +107,66 @@ suite('releaseLock', () => {
     for (const [description, contextOf, count] of [
         ['no context', () => null, 1],
         ['a constant string', () => 'service', 1],
+        ['a new context for each call, with one trace id', requestContext, 1],
         ['a trace id per request', (request: number) => `request ${request}`, 0],
     ] as const) {
         test(`late releases with ${description} cause ${count} warnings about a shared context`, async () => {
-            const contexts = [0, 1, 2].map((request) => contextOf(request));
-            for (const context of contexts) await lock.acquireLock(context, 'key', SHORT_TTL_MS, TIMEOUT_MS);
-            for (const context of contexts) await lock.releaseLock(context, 'key');
-            await nextIteration();
-            assert.lengthOf(
-                warnings.filter((warning) => /own context, or use withLock/.test(warning)),
-                count,
-            );
+            const requests = [0, 1, 2];
+            for (const request of requests) await lock.acquireLock(contextOf(request), 'key', SHORT_TTL_MS, TIMEOUT_MS);
+            for (const request of requests) await lock.releaseLock(contextOf(request), 'key');
+            assert.lengthOf(await sharedContextWarnings(), count);
         });
     }
+
+    suite('after a failed acquisition', () => {
+        const oneObject = new Context();
+        for (const [description, createContext] of [
+            ['no context', () => null],
+            ['a constant string', () => 'service'],
+            ['one object', () => oneObject],
+            ['a new context for each call, with one trace id', requestContext],
+        ] as const) {
+            test(`warns once, and names the key, if callers share ${description}`, async () => {
+                for (const key of ['first', 'second']) {
+                    await lock.acquireLock(createContext(), key, TTL_MS, TIMEOUT_MS);
+                    await assertRejects(lock.acquireLock(createContext(), key, TTL_MS, 0), 'LOCK_TIMEOUT');
+                    assert.isTrue(await releaseFrees(createContext(), key));
+                }
+                assert.match((await sharedContextWarnings()).join('\n'), /^Lock "first" .*$/);
+            });
+
+            test(`does not warn about ${description} if another process held the key`, async () => {
+                const lease = await (await openLock(redis.settings)).acquire(createContext(), 'key');
+                assert.isFalse(await lock.tryAcquireLock(createContext(), 'key', TTL_MS));
+                assert.isFalse(await releaseFrees(createContext()));
+                await lease.release();
+                for (let turn = 0; turn < 2; turn++) {
+                    assert.isTrue(await lock.tryAcquireLock(createContext(), 'key', TTL_MS));
+                    assert.isTrue(await releaseFrees(createContext()));
+                }
+                assert.isEmpty(await sharedContextWarnings());
+            });
+        }
+
+        for (const [description, createOwner, createOther] of DISTINCT_CALLERS) {
+            test(`does not warn about a shared context if callers have ${description}`, async () => {
+                const [owner, refused] = [createOwner(), createOther()];
+                assert.isTrue(await lock.tryAcquireLock(owner, 'key', TTL_MS));
+                assert.isFalse(await lock.tryAcquireLock(refused, 'key', TTL_MS));
+                for (const context of [refused, owner]) await lock.releaseLock(context, 'key');
+                assert.isEmpty(await sharedContextWarnings());
+            });
+        }
+
+        test('does not warn again if a late release has caused the warning', async () => {
+            await lock.acquireLock(null, 'key', SHORT_TTL_MS);
+            await lock.acquireLock(null, 'key', TTL_MS, TIMEOUT_MS);
+            assert.isFalse(await releaseFrees(null));
+            assert.isFalse(await lock.tryAcquireLock(null, 'key', TTL_MS));
+            assert.isTrue(await releaseFrees(null));
+            assert.lengthOf(await sharedContextWarnings(), 1);
+        });
+    });
 
     test('does not free a lease that acquire returned', async () => {
         await lock.acquire('a', 'key');
