@@ -71,8 +71,9 @@ export interface Election {
      * It stays pending during an outage, and while Redis refuses the candidate, for example for a wrong password or a
      * missing permission. The candidate logs the cause and keeps retrying.
      *
-     * It rejects on any other permanent failure, which is also logged. Examples are `NO_CONNECTION`, a certificate that
-     * is not trusted when the component opens, and `BAD_ARGUMENT` for a callback that returns a timer.
+     * It rejects on any other permanent failure, which is also logged. Examples are `NO_CONNECTION`, `CLOSED` if `close`
+     * was called before `campaign`, a certificate that is not trusted when the component opens, and `BAD_ARGUMENT` for
+     * a callback that returns a timer.
      */
     readonly done: Promise<void>;
 

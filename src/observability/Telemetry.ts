@@ -322,7 +322,10 @@ export class Telemetry {
         this.#setGauge('client.disconnected', Number(session?.isConnected === false));
     }
 
-    /** Resets the connection gauges and `election.active`, so that a closed client does not trigger alerts. */
+    /**
+     * Resets the connection gauges and `election.active`, so that closing a client does not trigger alerts. An election
+     * that starts afterwards fails, and counts in `election.active` like any other failed election.
+     */
     clientClosed(): void {
         this.observeConnection(undefined);
         this.#electionKeys.clear();

@@ -239,7 +239,27 @@ suite('Leader election', () => {
             assert.strictEqual(cleanups, 1);
             assert.strictEqual(await redis.client.exists('key'), 0);
             await Promise.all(elections.map(({ done }) => done));
+            assert.isEmpty(recorder.warnings);
         });
+
+        test('quietly if the client closes while it is still opening', async () => {
+            const client = createObservedLock(recorder, redis.settings);
+            const election = client.campaign(null, 'key', idle);
+            await client.close(null);
+            await election.done;
+            assert.isEmpty(recorder.warnings);
+        });
+
+        for (const state of ['closing', 'closed']) {
+            test(`with CLOSED if the client is already ${state}`, async () => {
+                const closing = lock.close(null);
+                if (state === 'closed') await closing;
+                const election = lock.campaign(null, 'key', idle);
+                await assertRejects(election.done, 'CLOSED');
+                assert.isFalse(election.isHealthy);
+                assert.match(recorder.warnings.join(), /election for "key" failed permanently/);
+            });
+        }
     });
 
     suite('when the callback fails', () => {
