@@ -20,7 +20,8 @@ function configureLockFrom(path: string): void {
 suite('Documentation', () => {
     test('lists every configuration option with its default', () => {
         const documented = rowsOf('docs/configuration.md', 'Option').map(([name, value]) => [name, value]);
-        const defaults = Object.entries(DEFAULTS);
+        // Writing `retries: 3` caps every timeout, and leaving it out does not, so the page must not call 3 the default.
+        const defaults = Object.entries({ ...DEFAULTS, retries: 'not set' });
         assert.deepEqual(
             documented,
             defaults.map(([name, value]) => [`\`options.${name}\``, String(value)]),

@@ -18,6 +18,7 @@ const INVALID_VALUES: readonly [name: string, value: Settings[string], message: 
     ['options.ttl', '30s', /milliseconds, at least 100/],
     ['options.ttl', 30, /at least 100/],
     ['options.timeout', '5s', /milliseconds/],
+    ['options.retries', 'many', /an integer, at least 0\.$/],
     ['options.db_num', -1, /an integer, at least 0/],
     ['options.key_prefix', 'app\ud83d', /surrogate/],
     ['options.auto_renew', 'maybe', /true or false/],
