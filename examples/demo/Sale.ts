@@ -70,6 +70,8 @@ export class Sale {
             for (;;) {
                 const { status, code } = await replica.order();
                 if (code === 'SOLD_OUT') return;
+                // On a slow machine, the wait for a killed replica's lock can outlast the retry budget.
+                if (code === 'LOCK_TIMEOUT') continue;
                 if (status !== 200)
                     throw new Error(`${replica.name} responded with ${status} ${code}:\n${replica.log}`);
                 this.sold += 1;

@@ -4,8 +4,6 @@ import type { ConfigParams, IConfigurable, IContext, IReferenceable, IReferences
 import type { ILock } from 'pip-services4-redis-lock-node';
 import { WarehouseClient } from './WarehouseClient';
 
-const LOCK_TIMEOUT_MS = 60_000;
-
 /**
  * Sells items without overselling, however many replicas run. It depends on `ILock` only and knows nothing of Redis.
  *
@@ -40,7 +38,8 @@ export class InventoryService implements IConfigurable, IReferenceable {
      */
     async placeOrder(context: IContext, sku: string): Promise<number> {
         const key = `stock:${sku}`;
-        await this.#lock.acquireLock(context, key, this.#lockTtl, LOCK_TIMEOUT_MS);
+        // Without a timeout, the call waits for the lock's retry budget, which config/config.yml sets.
+        await this.#lock.acquireLock(context, key, this.#lockTtl);
         try {
             // acquireLock does not renew the lock, so cancel the work well before the lock expires.
             const signal = AbortSignal.timeout(Math.floor(this.#lockTtl / 2));

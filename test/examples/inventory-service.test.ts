@@ -56,6 +56,18 @@ suite('Inventory service example', () => {
         assert.isTrue(sale.isExact);
     });
 
+    test('a customer orders again after a wait has timed out', async () => {
+        const [deployment, redis] = await deploy(1, 'redis');
+        const [replica] = deployment.replicas as [Replica];
+        await redis.set(LOCK_KEY, 'crashed replica');
+        const sale = new Sale(deployment, { stock: 1, latency: () => 0 });
+        const finished = sale.run();
+        await waitFor(() => replica.log.includes('Timed out waiting for lock'));
+        await redis.del(LOCK_KEY);
+        await finished;
+        assert.isTrue(sale.isExact);
+    });
+
     suite('graceful shutdown', () => {
         /** Signals a replica while an order holds the lock, and lets the order continue once shutdown has begun. */
         async function shutDownDuringOrder(signal: NodeJS.Signals, client: 'waits' | 'disconnects') {
@@ -80,6 +92,16 @@ suite('Inventory service example', () => {
                 assert.deepEqual(outcome, { status: 200, exitCode: 0, stock: 0, lockKeys: 0 });
             });
         }
+
+        test("answers a request that waits behind a crashed replica's lock, and exits in time", async () => {
+            const [deployment, redis] = await deploy(1, 'redis');
+            const [replica] = deployment.replicas as [Replica];
+            await redis.set(LOCK_KEY, 'crashed replica');
+            const response = replica.order().catch(() => undefined);
+            await Promise.race([response, waitFor(async () => (await redis.dbsize()) > 1)]);
+            assert.strictEqual(await replica.kill('SIGTERM'), 0);
+            assert.deepEqual(await response, { status: 409, code: 'LOCK_TIMEOUT' });
+        });
 
         test('does not wait for a connection that has sent nothing', async () => {
             const [deployment] = await deploy(1, 'redis');
