@@ -214,7 +214,12 @@ suite('A failed open names the cause', () => {
         ['a missing password', { 'credential.password': null }, 'SERVER_REFUSED', /see .*credential\.password/],
         ['a missing database', { 'options.db_num': 99 }, 'SERVER_REFUSED', /DB index.*options\.db_num/],
         ['a standalone server configured as a Cluster', CLUSTER, 'SERVER_REFUSED', /see options\.topology/],
-        ['an unknown discovery key', { 'connection.discovery_key': 'x' }, 'NO_CONNECTION', /discovery_key x/],
+        [
+            'an unknown discovery key',
+            { 'connection.discovery_key': 'x' },
+            'NO_CONNECTION',
+            /discovery_key x\. .*MemoryDiscovery ignores .*YAML.*docs\/toolkit\.md/,
+        ],
     ] as const) {
         test(description, async () => {
             const error = await assertRejects(openLock({ ...validSettings, ...settings }), code);
