@@ -57,7 +57,8 @@ export async function resolveCredentials(
         sections.addSection('credentials', config.getSection(`${section}s`));
         const resolver = new CredentialResolver(withoutBlankValues(sections), references);
         const credential = await lookUp('credential store', settings, () => resolver.lookup(context));
-        if (credential === null && resolver.getAll().length > 0) throw noCredentialError(section);
+        const storeKeys = resolver.getAll().map((configured) => configured.getStoreKey());
+        if (credential === null && storeKeys.length > 0) throw noCredentialError(section, storeKeys);
         return [credential?.getUsername(), credential?.getPassword()];
     };
     const [username, password] = await resolveSection('credential');

@@ -103,7 +103,7 @@ suite('Connections', () => {
 
         test('rejects an unknown store key', async () => {
             const opening = openWithReferences({ ...settings, 'credential.store_key': 'other' }, ...references);
-            assert.include((await assertRejects(opening, 'NO_CREDENTIAL')).message, 'credential.store_key');
+            assert.include((await assertRejects(opening, 'NO_CREDENTIAL')).message, 'credential.store_key other');
         });
 
         test('looks up the credentials again after a disconnect', async () => {
