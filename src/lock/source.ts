@@ -4,7 +4,7 @@ import { isRedisClient, toConfigParams } from '../config/plainConfig';
 import { validateClient } from '../connect/ConnectionFactory';
 import type { IoredisClient } from '../connect/ConnectionFactory';
 import { badArgument } from '../errors';
-import { MemoryStore } from '../store/memory/MemoryStore';
+import type { MemoryStore } from '../store/memory/MemoryStore';
 
 export type Source =
     | { readonly kind: 'none' }
@@ -41,7 +41,8 @@ export function readSource(source: unknown, extraArguments: readonly unknown[]):
     if (typeof source !== 'object' || source === null) {
         throw badArgument('source', 'must be a URI such as redis://host:6379, a configuration, or an ioredis client.');
     }
-    if (source instanceof MemoryStore) return { kind: 'store', store: source };
+    // `instanceof` would fail for a store from another copy of this package, as after `jest.resetModules()`.
+    if ('loseLock' in source) return { kind: 'store', store: source as MemoryStore };
     if (!isRedisClient(source)) return { kind: 'config', config: toConfigParams(source) };
     // `isRedisClient` also accepts a client of another library, such as node-redis. `validateClient` then rejects
     // that client with an error that asks for ioredis, which helps more than an error about an invalid configuration.

@@ -1,4 +1,5 @@
 import { spawnSync } from 'node:child_process';
+import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { assert } from 'chai';
 import { isTransientError } from '../../../src';
@@ -40,6 +41,19 @@ suite('MemoryStore', () => {
     });
 
     lockContract(() => openLock({}, store));
+
+    test('works with a client from another copy of the package', async () => {
+        const path = require.resolve('../../../src/store/memory/MemoryStore');
+        const original = require.cache[path];
+        delete require.cache[path];
+        const copy = createRequire(__filename)(path) as { MemoryStore: typeof MemoryStore };
+        require.cache[path] = original;
+        const foreignStore = new copy.MemoryStore();
+        assert.notStrictEqual(copy.MemoryStore, MemoryStore);
+        const lease = await (await openLock({}, foreignStore)).acquire(null, 'key');
+        assert.isTrue(foreignStore.loseLock('key'));
+        assert.isFalse(lease.isHeld());
+    });
 
     test('honors options.key_prefix', async () => {
         const [prefixed, plain] = [await openLock({ 'options.key_prefix': '[a]:' }, store), await openLock({}, store)];
