@@ -7,8 +7,14 @@ import { error, ok, warning } from './Finding';
 import type { Verdict } from './Finding';
 import type { Observations, PrimaryObservation } from './observe';
 
-/** INFO shows only the connected replicas, so the true number may be higher than the one that these checks see. */
-const COUNT_ALL_REPLICAS = 'Count every replica that can be promoted, including those that are down.';
+/**
+ * Follows each advice to set `options.replicas`. INFO shows only the connected replicas, so the true number may be
+ * higher than the one that these checks see.
+ */
+const REPLICAS_CAVEATS =
+    'Count every replica that can be promoted, including those that are down. ' +
+    'The option turns on a grace period, which no TTL may exceed, and locking stops while a replica is down. ' +
+    'If a crash promotes a former primary, all locking stops until the crashed server is back.';
 
 export function checkRestart({ settings, primaries }: Observations): Verdict[] {
     if (primaries.length === 0) return [];
@@ -38,7 +44,7 @@ export function checkFailover(observations: Observations): Verdict[] {
         return [
             warning(
                 `The primaries have ${counts.join(', ')} replicas, and a lock can have two holders after a failover.`,
-                `Give every primary the same number of replicas, and set options.replicas to that number. ${COUNT_ALL_REPLICAS}`,
+                `Give every primary the same number of replicas, and set options.replicas to that number. ${REPLICAS_CAVEATS}`,
             ),
         ];
     }
@@ -88,7 +94,7 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected === undefined) {
         return warning(
             `${address} does not report its replicas through INFO, so the effect of a failover is unknown.`,
-            `If it can fail over, options.replicas must equal its number of replicas. ${COUNT_ALL_REPLICAS}`,
+            `If it can fail over, options.replicas must equal its number of replicas. ${REPLICAS_CAVEATS}`,
         );
     }
 
@@ -96,9 +102,7 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected > required) {
         return warning(
             `${state} but options.replicas is ${required}, so a lock can have two holders after a failover.`,
-            `Set options.replicas to the number of replicas on all clients. ${COUNT_ALL_REPLICAS} ` +
-                'Locking then stops while a replica is down, ' +
-                'although a replica that is promoted for the first time may grant locks alone.',
+            `Set options.replicas to the number of replicas on all clients. ${REPLICAS_CAVEATS}`,
         );
     }
     if (connected < required) {
@@ -111,7 +115,7 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected === 0 && settings.topology === 'sentinel') {
         return warning(
             `${state}, and a lock can have two holders if Sentinel promotes a disconnected replica.`,
-            `Restore the replicas, and set options.replicas to their number. ${COUNT_ALL_REPLICAS}`,
+            `Restore the replicas, and set options.replicas to their number. ${REPLICAS_CAVEATS}`,
         );
     }
     if (connected === 0)

@@ -20,6 +20,7 @@ function judge(name: string, options: Settings, ...infos: readonly Record<string
 
 const withReplicas = (count: number): Record<string, string> => ({ connected_slaves: String(count) });
 const REDLOCK = { 'options.topology': 'redlock' };
+const SENTINEL = { 'options.topology': 'sentinel', 'options.sentinel_name': 'locks' };
 
 suite('Doctor checks', () => {
     test('an eviction policy without a memory limit is only a warning', () => {
@@ -65,14 +66,25 @@ suite('Doctor checks', () => {
             });
         }
 
+        for (const [situation, options, infos] of [
+            ['a primary has a replica', {}, [withReplicas(1)]],
+            ['INFO hides the replicas', {}, [{}]],
+            ['the primaries of a Cluster differ', { 'options.topology': 'cluster' }, [1, 2].map(withReplicas)],
+            ["a Sentinel's primary has no replica", SENTINEL, [withReplicas(0)]],
+        ] as const) {
+            test(`names the costs of options.replicas if ${situation}`, () => {
+                const report = judge('failover', options, ...infos);
+                assert.match(report, /grace period, which no TTL may exceed.*former primary, all locking stops/);
+            });
+        }
+
         test('is unsafe with acknowledgements but no grace period', () => {
             const report = judge('failover', { 'options.replicas': 1, 'options.grace_period': 0 }, withReplicas(1));
             assert.match(report, /^warning: .*options.grace_period/);
         });
 
         test('is unsafe under Sentinel while the replicas are disconnected', () => {
-            const options = { 'options.topology': 'sentinel', 'options.sentinel_name': 'locks' };
-            assert.match(judge('failover', options, withReplicas(0)), /^warning: .*Restore the replicas/);
+            assert.match(judge('failover', SENTINEL, withReplicas(0)), /^warning: .*Restore the replicas/);
         });
 
         test('does not recommend a value that would block a Cluster primary with fewer replicas', () => {
