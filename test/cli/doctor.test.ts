@@ -164,12 +164,31 @@ suite('redis-lock doctor', () => {
     });
 
     suite('the time to replace a crashed primary', () => {
+        const CLUSTER_NODE = ['--cluster-enabled', 'yes', '--cluster-announce-ip', '127.0.0.1'];
+
         async function startClusterOfOne(): Promise<RedisServer> {
-            const node = await RedisServer.start(['--cluster-enabled', 'yes', '--cluster-announce-ip', '127.0.0.1']);
+            const node = await RedisServer.start(CLUSTER_NODE);
             await node.client.call('CLUSTER', ['ADDSLOTS', ...Array(16_384).keys()]);
             await waitFor(async () => (await node.client.cluster('INFO')).includes('cluster_state:ok'));
             return node;
         }
+
+        /** Returns the primary. */
+        async function startClusterWithReplica(): Promise<RedisServer> {
+            const [primary, replica] = await Promise.all([startClusterOfOne(), RedisServer.start(CLUSTER_NODE)]);
+            const primaryId = await primary.client.cluster('MYID');
+            await replica.client.cluster('MEET', primary.host, primary.port);
+            await waitFor(async () => String(await replica.client.cluster('NODES')).includes(primaryId));
+            await replica.client.cluster('REPLICATE', primaryId);
+            await waitFor(async () => (await primary.client.info('replication')).includes('connected_slaves:1'));
+            return primary;
+        }
+
+        test('is not judged on a Cluster that cannot fail over', async () => {
+            const connection = { uri: uriOf(await startClusterOfOne()) };
+            const findings = await diagnoseConfig({ connection, options: { topology: 'cluster' } });
+            assert.match(report(findings, 'failover'), /^ok: .*cannot fail over.*$/);
+        });
 
         for (const { setting, start, options, setCommand, hidingRule, sufficientTtl } of [
             {
@@ -182,7 +201,7 @@ suite('redis-lock doctor', () => {
             },
             {
                 setting: 'cluster-node-timeout',
-                start: startClusterOfOne,
+                start: startClusterWithReplica,
                 options: { topology: 'cluster' },
                 setCommand: ['CONFIG', 'SET'],
                 hidingRule: '-config',

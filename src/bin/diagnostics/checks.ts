@@ -1,6 +1,6 @@
 import { error, ok, warning } from './Finding';
 import type { Finding, Verdict } from './Finding';
-import { checkFailover, checkRestart } from './guarantees';
+import { checkFailover, checkRestart, connectedReplicas } from './guarantees';
 import type { Observations } from './observe';
 
 const MAX_CLOCK_SKEW_MS = 1000;
@@ -105,6 +105,8 @@ function checkEviction({ primaries }: Observations): Verdict[] {
 
 /** Judges the server that is slowest to detect a crash, because the failover may need its vote. */
 function checkFailoverTime({ settings: { topology, ttl }, sentinels, primaries }: Observations): Verdict[] {
+    // A Cluster without replicas cannot fail over, so it has no failover that could be too slow.
+    if (topology === 'cluster' && primaries.every((primary) => connectedReplicas(primary) === 0)) return [];
     const timeouts = [
         ...sentinels.flatMap((sentinel) => (sentinel.status === 'answered' ? (sentinel.downAfterMs ?? []) : [])),
         ...primaries.flatMap(({ nodeTimeoutMs }) => nodeTimeoutMs ?? []),

@@ -134,6 +134,6 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     );
 }
 
-function connectedReplicas({ info }: PrimaryObservation): number | undefined {
+export function connectedReplicas({ info }: PrimaryObservation): number | undefined {
     return info['connected_slaves'] === undefined ? undefined : Number(info['connected_slaves']);
 }
