@@ -33,6 +33,10 @@ export class ConsumerProject {
             ...Object.keys(dependencies),
             'pip-services4-container-node',
             '@types/node',
+            'mocha',
+            '@types/mocha',
+            'chai',
+            '@types/chai',
             '@opentelemetry/api',
         ]) {
             symlinkSync(join(ROOT, 'node_modules', name), this.#path(`node_modules/${name}`));

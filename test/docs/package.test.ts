@@ -17,7 +17,7 @@ const PUBLISHED_FILE =
     /^(obj\/src\/.+\.(js|d\.ts)|(config|docs)\/[\w-]+\.(yml|md|svg)|examples\/.+\.(ts|md)|(README|CHANGELOG|CONTRIBUTING|SECURITY)\.md|LICENSE|package\.json)$/;
 
 /** A block that starts with `// name.ts` is a complete file. Any other is a snippet, which runs inside a function. */
-const FILE_HEADER = /^\/\/ (\w+\.ts)\n/;
+const FILE_HEADER = /^\/\/ ([\w.]+\.ts)\n/;
 const IMPORT = /^import .*\n/gm;
 
 const BLOCKS = PAGES.flatMap((page) => blocksOf(page, 'ts'));
@@ -328,6 +328,11 @@ suite('Packed package', function () {
             test("runs the toolkit page's service through discovery", () => {
                 const output = project.node('out/discovery.js', '--config', 'config/discovery.yml');
                 assert.include(output, 'Charging order 42\n');
+            });
+
+            test("passes the toolkit page's test of a component", () => {
+                const mocha = join(ROOT, 'node_modules/mocha/bin/mocha.js');
+                assert.include(project.node(mocha, '--ui', 'tdd', 'out/shipping.test.js'), '2 passing');
             });
 
             for (const recipe of ['HttpEndpoint', 'HttpServer']) {
