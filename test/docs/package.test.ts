@@ -218,7 +218,7 @@ suite('Packed package', function () {
             project.write(name, text.replaceAll('localhost', server.host).replaceAll('6379', String(server.port)));
 
         const [, config = ''] = blocksOf('README.md', 'yaml');
-        const [configWithDiscovery = '', , configWithHttp = ''] = blocksOf('docs/toolkit.md', 'yaml');
+        const [configWithDiscovery = '', configWithHttp = ''] = blocksOf('docs/toolkit.md', 'yaml');
         write('config/config.yml', [config]);
         write('config/discovery.yml', [configWithDiscovery]);
         write('config/orders.yml', [configWithHttp]);
