@@ -1,4 +1,5 @@
 import type { Settings } from '../config/settings';
+import type { ConnectionWarning } from '../connect/ConnectionWarning';
 import { isUnexplainedDisconnect } from '../connect/failures';
 import { reasonOf } from '../errors';
 import type { Telemetry } from '../observability/Telemetry';
@@ -52,13 +53,6 @@ export class ConnectionObserver implements StoreListener {
         this.#session.waiters.notify(holderId);
     }
 
-    onNotificationsMissing(address: string): void {
-        const message =
-            'No notifications arrive from Redis at %s, so waiters poll every %d ms (options.retry_timeout). ' +
-            'Allow SUBSCRIBE, and PUBLISH in scripts, on the channels redis-lock:*.';
-        this.#session.telemetry.warnOnce(null, message, address, this.#session.settings.retry_timeout);
-    }
-
     /**
      * Records the start of an outage, unless the server has merely closed an idle connection. In that case, an outage
      * begins only if the reconnect fails.
@@ -96,45 +90,54 @@ export class ConnectionObserver implements StoreListener {
         this.#session.onConnectionChange();
     }
 
-    onFewerReplicas(address: string, required: number): void {
-        const message =
-            'Redis at %s was promoted, and confirms locks with %d of %d replicas (options.replicas). ' +
-            'Until the others have synchronized, another failover can lose locks.';
-        this.#session.telemetry.log('warn', null, message, address, required, this.#session.settings.replicas);
-    }
-
-    onReplicasMissing(address: string, received: number, required: number): void {
-        const message =
-            'Only %d of %d replicas of Redis at %s acknowledged a write in time (options.replicas). ' +
-            'No lock can be acquired or renewed there until the missing replicas are back or have caught up.';
-        this.#session.telemetry.log('warn', null, message, received, required, address);
-    }
-
-    onClusterReplaced(address: string): void {
-        const message =
-            'The seeds at %s lead to a new Cluster, and the previous Cluster is gone. ' +
-            'This client now takes its locks in the new Cluster.';
-        this.#reportIfOpened(() => this.#session.telemetry.log('warn', null, message, address));
-    }
-
-    onSentinelSubscribeDenied(address: string): void {
-        const message =
-            'The Sentinel at %s denies SUBSCRIBE, so this client polls it for failovers. A planned failover can then ' +
-            'give a key two holders for about a second. Add +subscribe and &+switch-master to the ACL of the Sentinels.';
-        this.#reportIfOpened(() => this.#session.telemetry.warnOnce(null, message, address));
-    }
-
-    onSentinelsUnavailable(address: string, cause: Error): void {
-        const message =
-            'Every Sentinel is unavailable or rejects this client, which may miss the next failover of Redis at %s: %s';
-        this.#reportIfOpened(() => this.#session.telemetry.log('warn', null, message, address, reasonOf(cause)));
-    }
-
-    onResetUnavailable(): void {
-        const message =
-            'This runtime cannot reset a TLS connection. After a network fault, a request can therefore reach Redis ' +
-            'after its rollback, and leave a lock without a holder until its TTL ends.';
-        this.#reportIfOpened(() => this.#session.telemetry.warnOnce(null, message));
+    onWarning(warning: ConnectionWarning): void {
+        const { settings, telemetry } = this.#session;
+        switch (warning.kind) {
+            case 'notifications-missing': {
+                const message =
+                    'No notifications arrive from Redis at %s, so waiters poll every %d ms (options.retry_timeout). ' +
+                    'Allow SUBSCRIBE, and PUBLISH in scripts, on the channels redis-lock:*.';
+                return telemetry.warnOnce(null, message, warning.address, settings.retry_timeout);
+            }
+            case 'fewer-replicas': {
+                const message =
+                    'Redis at %s was promoted, and confirms locks with %d of %d replicas (options.replicas). ' +
+                    'Until the others have synchronized, another failover can lose locks.';
+                return telemetry.log('warn', null, message, warning.address, warning.required, settings.replicas);
+            }
+            case 'replicas-missing': {
+                const message =
+                    'Only %d of %d replicas of Redis at %s acknowledged a write in time (options.replicas). ' +
+                    'No lock can be acquired or renewed there until the missing replicas are back or have caught up.';
+                return telemetry.log('warn', null, message, warning.received, warning.required, warning.address);
+            }
+            case 'cluster-replaced': {
+                const message =
+                    'The seeds at %s lead to a new Cluster, and the previous Cluster is gone. ' +
+                    'This client now takes its locks in the new Cluster.';
+                return this.#reportIfOpened(() => telemetry.log('warn', null, message, warning.address));
+            }
+            case 'sentinel-subscribe-denied': {
+                const message =
+                    'The Sentinel at %s denies SUBSCRIBE, so this client polls it for failovers. A planned failover can then ' +
+                    'give a key two holders for about a second. Add +subscribe and &+switch-master to the ACL of the Sentinels.';
+                return this.#reportIfOpened(() => telemetry.warnOnce(null, message, warning.address));
+            }
+            case 'sentinels-unavailable': {
+                const { address, cause } = warning;
+                const message =
+                    'Every Sentinel is unavailable or rejects this client, which may miss the next failover of Redis at %s: %s';
+                return this.#reportIfOpened(() => telemetry.log('warn', null, message, address, reasonOf(cause)));
+            }
+            case 'reset-unavailable': {
+                const message =
+                    'This runtime cannot reset a TLS connection. After a network fault, a request can therefore reach Redis ' +
+                    'after its rollback, and leave a lock without a holder until its TTL ends.';
+                return this.#reportIfOpened(() => telemetry.warnOnce(null, message));
+            }
+            default:
+                return warning satisfies never;
+        }
     }
 
     #nameOf(address: string): string {

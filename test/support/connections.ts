@@ -31,6 +31,7 @@ export async function openConnection(settings: Settings, client?: IoredisClient)
     await connection.open(() => connection.run(PROBE, ['probe'], []), {
         onConnectionLost: () => void events.push('lost'),
         onConnectionRestored: () => void events.push('restored'),
+        onWarning: () => undefined,
     });
     return { connection, events };
 }

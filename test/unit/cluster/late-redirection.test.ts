@@ -25,7 +25,11 @@ suite('A resent Cluster request', () => {
         const connection = new RedisConnection(new ClusterDriver(dialer, 'seeds'), readSettings(config));
         afterTest(() => connection.close());
         const run = (): Promise<unknown> => connection.run(APPEND, ['key'], []);
-        await connection.open(run, { onConnectionLost: () => undefined, onConnectionRestored: () => undefined });
+        await connection.open(run, {
+            onConnectionLost: () => undefined,
+            onConnectionRestored: () => undefined,
+            onWarning: () => undefined,
+        });
 
         owner.replies['eval'] = SILENCE;
         const call = run().catch(() => 'failed');

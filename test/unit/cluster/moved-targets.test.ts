@@ -21,8 +21,7 @@ const IGNORED_EVENTS: ClientEvents = {
     onError: () => undefined,
     onPrimaryLost: () => undefined,
     onReady: () => undefined,
-    onClusterReplaced: () => undefined,
-    onResetUnavailable: () => undefined,
+    onWarning: () => undefined,
 };
 
 const locationOf = ({ host }: FakeNode): Location => ({ host, port: PORT });
@@ -70,7 +69,12 @@ suite('The target of a MOVED reply', () => {
 
     test('is forgotten when the Cluster is replaced, even if the reply is newer than the map', () => {
         const replacement = network.addNode();
-        const events = { ...IGNORED_EVENTS, onRefreshed: () => undefined, refreshCredentials: () => Promise.resolve() };
+        const events = {
+            ...IGNORED_EVENTS,
+            onRefreshed: () => undefined,
+            onClusterReplaced: () => undefined,
+            refreshCredentials: () => Promise.resolve(),
+        };
         const topology = new Topology(dialer, events);
         afterTest(() => topology.close());
         const mapOf = (node: FakeNode): SlotMap =>

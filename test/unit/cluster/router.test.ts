@@ -73,8 +73,7 @@ suite('The slot router', () => {
             onError: (fault) => faults.push(fault),
             onPrimaryLost: ({ address }, { lastSeenAt }) => losses.push({ address, lastSeenAt }),
             onReady: () => undefined,
-            onClusterReplaced: () => (replacements += 1),
-            onResetUnavailable: () => undefined,
+            onWarning: ({ kind }) => kind === 'cluster-replaced' && (replacements += 1),
         });
         afterTest(() => driver.close());
         await waitFor(() => run(OTHER_KEY), second.host);

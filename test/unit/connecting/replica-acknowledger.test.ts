@@ -30,7 +30,7 @@ suite('ReplicaAcknowledger', () => {
         };
         const config = ConfigParams.fromTuples('options.replicas', REPLICAS, 'options.command_timeout', 3_600_000);
         const driver = { primaryOf: () => primary } as unknown as Driver;
-        acknowledger = new ReplicaAcknowledger(driver, readSettings(config), {});
+        acknowledger = new ReplicaAcknowledger(driver, readSettings(config), { onWarning() {} });
     });
 
     /** @param meanwhile happens while the first attempt is in flight */

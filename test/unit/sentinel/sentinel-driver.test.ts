@@ -11,8 +11,7 @@ const IGNORED_EVENTS: ClientEvents = {
     onError: () => undefined,
     onPrimaryLost: () => undefined,
     onReady: () => undefined,
-    onClusterReplaced: () => undefined,
-    onResetUnavailable: () => undefined,
+    onWarning: () => undefined,
 };
 
 /** Each Sentinel is one letter, which is both its id and its host. One without peers has just been reset. */

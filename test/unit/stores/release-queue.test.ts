@@ -49,7 +49,7 @@ suite('The release queue of a RedisStore', () => {
                 send(`request ${holderId}`, script === ACQUIRE ? ['contended', 0, 0, 0, blocker] : 0),
         };
         store = new RedisStore(connection as unknown as RedisConnection, readSettings(new ConfigParams()));
-        await store.open({ onConnectionLost() {}, onConnectionRestored() {}, onNotification() {} });
+        await store.open({ onConnectionLost() {}, onConnectionRestored() {}, onNotification() {}, onWarning() {} });
         afterTest(() => store.close());
     });
 

@@ -1,6 +1,8 @@
+import { formatAddress } from '../../../config/Endpoint';
 import { Backoff } from '../../../util/retry';
 import { monotonicNow, randomDelay, startTimer, stopTimer, timeUntil } from '../../../util/time';
 import { isAccessDenied } from '../../failures';
+import type { ClientEvents } from '../clientEvents';
 import { isSameLocation } from './primaryPolicy';
 import type { Location } from './primaryPolicy';
 import type { Answer, Failover, SentinelConnection } from './SentinelConnection';
@@ -39,12 +41,11 @@ export type SettledOutcome =
     | { readonly status: 'failed'; readonly error: unknown };
 
 /** What a {@link Sentinel} needs of its driver. */
-export interface SentinelOwner {
+export interface SentinelOwner extends Pick<ClientEvents, 'onWarning'> {
     connect(): SentinelConnection;
     /** @param replaced the former primary, if the Sentinel has announced a failover */
     onOutcome(replaced?: Location): void;
     onAccessDenied(): void;
-    onSubscribeDenied(): void;
 }
 
 /**
@@ -202,7 +203,7 @@ export class Sentinel {
         this.#scheduleRefresh();
         void connection.ended.then(() => connection === this.#watch && this.#onWatchEnded());
         if (!connection.isSubscribeDenied) return;
-        this.#owner.onSubscribeDenied();
+        this.#owner.onWarning({ kind: 'sentinel-subscribe-denied', address: formatAddress(this.location) });
         this.#askIn(POLL_INTERVAL_MS);
     }
 
