@@ -6,7 +6,7 @@ import { Dialer } from '../../../src/connect/ioredis/cluster/Dialer';
 import { hashSlotOf } from '../../../src/connect/ioredis/cluster/hashSlots';
 import { SlotMap } from '../../../src/connect/ioredis/cluster/SlotMap';
 import type { Location } from '../../../src/connect/ioredis/cluster/SlotMap';
-import { Topology } from '../../../src/connect/ioredis/cluster/Topology';
+import { RoutingTable } from '../../../src/connect/ioredis/cluster/RoutingTable';
 import { monotonicNow } from '../../../src/util/time';
 import { afterTest } from '../../support/hooks';
 import { FakeNetwork, PORT, replyError, SILENCE, slotsReply } from './FakeNetwork';
@@ -75,16 +75,16 @@ suite('The target of a MOVED reply', () => {
             onClusterReplaced: () => undefined,
             refreshCredentials: () => Promise.resolve(),
         };
-        const topology = new Topology(dialer, events);
-        afterTest(() => topology.close());
+        const routingTable = new RoutingTable(dialer, events);
+        afterTest(() => routingTable.close());
         const mapOf = (node: FakeNode): SlotMap =>
             SlotMap.parse(slotsReply([node]), dialer.locatorFor(locationOf(node)));
         const askedAt = monotonicNow() - 1;
-        topology.onMapFound(mapOf(owner), askedAt);
-        topology.noteMoved(SLOT, topology.findOrAddNode(locationOf(target)));
+        routingTable.onMapFound(mapOf(owner), askedAt);
+        routingTable.noteMoved(SLOT, routingTable.findOrAddNode(locationOf(target)));
 
-        topology.onMapFound(mapOf(replacement), askedAt);
+        routingTable.onMapFound(mapOf(replacement), askedAt);
 
-        assert.strictEqual(topology.ownerOf(SLOT)?.address, replacement.address);
+        assert.strictEqual(routingTable.ownerOf(SLOT)?.address, replacement.address);
     });
 });

@@ -8,7 +8,7 @@ export const MIN_ROUND_INTERVAL_MS = 250;
 /** While a primary has failed, a round is due after this time even if nobody asks for one. */
 const FAILOVER_POLL_INTERVAL_MS = 700;
 
-/** What the loop needs of its `Topology`. */
+/** What the loop needs of its `RoutingTable`. */
 export interface Refreshable {
     /** Whether the rounds so far have found no usable slot map. */
     readonly isSearching: boolean;
@@ -25,15 +25,15 @@ export interface Refreshable {
  * been found, and regularly while a primary has failed. In a healthy Cluster, the loop does not run.
  */
 export class RefreshLoop {
-    readonly #topology: Refreshable;
+    readonly #routingTable: Refreshable;
     readonly #stopped = new AbortController();
     #isRunning = false;
     #isRequested = false;
     #roundEnd: Promise<void> | undefined;
     #announceRoundEnd: (() => void) | undefined;
 
-    constructor(topology: Refreshable) {
-        this.#topology = topology;
+    constructor(routingTable: Refreshable) {
+        this.#routingTable = routingTable;
     }
 
     /** Asks for a round that starts after this call. */
@@ -56,21 +56,21 @@ export class RefreshLoop {
     }
 
     async #run(): Promise<void> {
-        const [topology, { signal }, backoff] = [this.#topology, this.#stopped, new Backoff()];
+        const [routingTable, { signal }, backoff] = [this.#routingTable, this.#stopped, new Backoff()];
         let dueAt = -Infinity;
         this.#isRunning = true;
-        while (!signal.aborted && (this.#isRequested || topology.isSearching || topology.hasFailedPrimary)) {
+        while (!signal.aborted && (this.#isRequested || routingTable.isSearching || routingTable.hasFailedPrimary)) {
             // A request cannot shorten the backoff, because every call makes one during an outage.
-            if (monotonicNow() >= dueAt || (this.#isRequested && !topology.isSearching)) {
+            if (monotonicNow() >= dueAt || (this.#isRequested && !routingTable.isSearching)) {
                 this.#isRequested = false;
-                await topology.runRound();
+                await routingTable.runRound();
                 this.#announceRoundEnd?.();
                 this.#roundEnd = undefined;
-                dueAt = monotonicNow() + (topology.isSearching ? backoff.nextDelay() : FAILOVER_POLL_INTERVAL_MS);
+                dueAt = monotonicNow() + (routingTable.isSearching ? backoff.nextDelay() : FAILOVER_POLL_INTERVAL_MS);
             }
             await sleep(MIN_ROUND_INTERVAL_MS, signal);
         }
         this.#isRunning = false;
-        topology.onRoundsEnded();
+        routingTable.onRoundsEnded();
     }
 }

@@ -20,7 +20,7 @@ import type { KnownCluster } from './trustPolicy';
 /** How long a request waits for a newer slot map: until the next round starts, and then for a few nodes to answer. */
 const MAX_REFRESH_WAIT_MS = MIN_ROUND_INTERVAL_MS + 500;
 
-export interface TopologyEvents extends ClientEvents, Pick<NodeOwner, 'refreshCredentials'> {
+export interface RoutingTableEvents extends ClientEvents, Pick<NodeOwner, 'refreshCredentials'> {
     /** A slot map has been read. It may equal the previous one. */
     onRefreshed(): void;
     /** Our Cluster is gone, and the client has followed its seeds to an unrelated Cluster. */
@@ -33,10 +33,10 @@ export interface TopologyEvents extends ClientEvents, Pick<NodeOwner, 'refreshCr
  * A failure never changes the slot map. Only a newer map from a {@link MapSearch} does, so the client cannot forget its
  * way back into the Cluster, however long an outage lasts.
  */
-export class Topology implements NodeOwner, SearchOwner, Refreshable {
+export class RoutingTable implements NodeOwner, SearchOwner, Refreshable {
     readonly searchConnections: SearchConnections;
     readonly #dialer: Dialer;
-    readonly #events: TopologyEvents;
+    readonly #events: RoutingTableEvents;
     readonly #loop = new RefreshLoop(this);
     /** The primaries, and the targets of recent redirections, by address. */
     readonly #nodes = new Map<string, ClusterNode>();
@@ -50,7 +50,7 @@ export class Topology implements NodeOwner, SearchOwner, Refreshable {
     #search: MapSearch | undefined;
     #isClosed = false;
 
-    constructor(dialer: Dialer, events: TopologyEvents) {
+    constructor(dialer: Dialer, events: RoutingTableEvents) {
         this.searchConnections = new SearchConnections(dialer);
         this.#dialer = dialer;
         this.#events = events;
