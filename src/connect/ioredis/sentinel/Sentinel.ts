@@ -34,7 +34,7 @@ const MAX_PAUSE_LIMIT_MS = 20_000;
 const LASTING_FAILURE_MS = 10_000;
 
 /** The result of the latest attempt to ask a Sentinel. It is `pending` only until the first attempt has ended. */
-export type Outcome = { readonly status: 'pending' } | SettledOutcome;
+export type QueryOutcome = { readonly status: 'pending' } | SettledOutcome;
 
 export type SettledOutcome =
     | { readonly status: 'answered'; readonly answer: Answer; readonly answeredAt: number }
@@ -58,7 +58,7 @@ export class Sentinel {
     readonly location: Location;
     readonly #owner: SentinelOwner;
     readonly #backoff = new Backoff(MAX_RETRY_DELAY_MS);
-    #outcome: Outcome = { status: 'pending' };
+    #outcome: QueryOutcome = { status: 'pending' };
     #lastFailover: Failover | undefined;
     /** When the first dial failed, if none has succeeded since. */
     #failingSince: number | undefined;
@@ -82,7 +82,7 @@ export class Sentinel {
         this.#owner = owner;
     }
 
-    get outcome(): Outcome {
+    get outcome(): QueryOutcome {
         return this.#outcome;
     }
 
@@ -218,7 +218,7 @@ export class Sentinel {
      * Keeps an answer from undoing a failover of which we have heard since we asked. For example, if an answer and a later
      * announcement arrive in one read, ioredis delivers the announcement first.
      */
-    #withFailoverSince(knownFailover: Failover | undefined, outcome: Outcome): Outcome {
+    #withFailoverSince(knownFailover: Failover | undefined, outcome: QueryOutcome): QueryOutcome {
         const failover = this.#lastFailover;
         return failover === undefined || failover === knownFailover ? outcome : afterFailover(outcome, failover);
     }
@@ -251,7 +251,7 @@ export class Sentinel {
         this.#dialTimer = startTimer(Math.max(delayMs, timeUntil(this.#pausedUntil)), () => void this.#startDial());
     }
 
-    #setOutcome(outcome: Outcome, replaced?: Location): void {
+    #setOutcome(outcome: QueryOutcome, replaced?: Location): void {
         this.#outcome = outcome;
         this.#owner.onOutcome(replaced);
     }
@@ -269,7 +269,7 @@ export function outcomeOf(connection: SentinelConnection): Promise<SettledOutcom
  * Applies a failover to the Sentinel's last answer. A distant Sentinel takes some time to answer again, and its last
  * answer must not lead the client back to the former primary meanwhile. A failover raises the epoch by at least one.
  */
-function afterFailover(outcome: Outcome, { to }: Failover): Outcome {
+function afterFailover(outcome: QueryOutcome, { to }: Failover): QueryOutcome {
     if (outcome.status !== 'answered' || isSameLocation(to, outcome.answer.primary)) return outcome;
     return { ...outcome, answer: { ...outcome.answer, primary: to, epoch: (outcome.answer.epoch ?? 0) + 1 } };
 }
@@ -278,7 +278,7 @@ function afterFailover(outcome: Outcome, { to }: Failover): Outcome {
  * Returns the former primary if two consecutive polls show a failover. A new address without a higher epoch is no
  * failover: an operator has reconfigured the Sentinel. If the epoch is hidden, the new address alone must do.
  */
-function replacedPrimary(previous: Outcome, { primary, epoch }: Answer): Location | undefined {
+function replacedPrimary(previous: QueryOutcome, { primary, epoch }: Answer): Location | undefined {
     if (previous.status !== 'answered' || isSameLocation(primary, previous.answer.primary)) return undefined;
     return epoch === undefined || epoch > (previous.answer.epoch ?? 0) ? previous.answer.primary : undefined;
 }
