@@ -2,7 +2,7 @@ import { isPromise } from 'node:util/types';
 import { ContextResolver } from 'pip-services4-components-node';
 import type { IContext } from 'pip-services4-components-node';
 import { badArgument, formatValue } from './errors';
-import { hasMethod } from './util/hasMethod';
+import { respondsTo } from './util/respondsTo';
 
 /**
  * The first argument of every call: a pip-services4 context, a trace id (as in pip-services3), or `null`.
@@ -20,7 +20,7 @@ export type LockContext = IContext | string | null | undefined;
 export function isContextObject(context: LockContext): context is IContext {
     // Other lock libraries take a Redis client as their first argument, so a user may pass one here. A client has a
     // `get` method too, which would send a command. Its `duplicate` method tells it from a context.
-    return typeof context === 'object' && context !== null && hasMethod(context, 'get') && !('duplicate' in context);
+    return typeof context === 'object' && context !== null && respondsTo(context, 'get') && !('duplicate' in context);
 }
 
 /** @throws BadRequestException `BAD_ARGUMENT` */

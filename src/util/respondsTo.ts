@@ -2,7 +2,7 @@
  * Tests whether an object of the application has a method. It reads the property, because the `in` operator does not
  * see through a Proxy that has only a `get` trap.
  */
-export function hasMethod(value: object, name: string): boolean {
+export function respondsTo(value: object, name: string): boolean {
     try {
         return typeof Reflect.get(value, name) === 'function';
     } catch {
