@@ -32,11 +32,11 @@ export function unstartedWorkError(result: unknown, argument: string, predicate 
  * value must also have a method that is typical of Observables, such as `pipe`.
  */
 function isObservable(value: object): boolean {
-    if (!hasMethod(value, 'subscribe')) return false;
+    if (!declaresMethod(value, 'subscribe')) return false;
     // Libraries mark an Observable with a method named `Symbol.observable`. If no library has defined that symbol, RxJS
     // names the method '@@observable' instead.
     const { observable = '@@observable' } = Symbol as { observable?: PropertyKey };
-    return [observable, '@@observable', 'pipe', 'lift'].some((name) => hasMethod(value, name));
+    return [observable, '@@observable', 'pipe', 'lift'].some((name) => declaresMethod(value, name));
 }
 
 /**
@@ -44,13 +44,13 @@ function isObservable(value: object): boolean {
  * Requiring `throw` rules out the ordinary iterators of arrays and maps.
  */
 function isGenerator(value: object): boolean {
-    return hasMethod(value, 'next') && hasMethod(value, 'throw') && hasMethod(value, 'return');
+    return declaresMethod(value, 'next') && declaresMethod(value, 'throw') && declaresMethod(value, 'return');
 }
 
 /**
  * The value may be a Proxy that invents a method for any name that is read, or that throws for an unknown name. So this
  * function reads the property only if `in` confirms that the property exists.
  */
-function hasMethod(value: object, name: PropertyKey): boolean {
+function declaresMethod(value: object, name: PropertyKey): boolean {
     return name in value && typeof Reflect.get(value, name) === 'function';
 }
