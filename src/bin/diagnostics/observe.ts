@@ -77,7 +77,7 @@ export async function observe(target: Target, key: string): Promise<Observations
 
 async function observeSentinels(connection: RedisConnection): Promise<SentinelObservation[]> {
     return (await connection.surveySentinels()).map((outcome) => {
-        const address = formatAddress(outcome.location);
+        const address = formatAddress(outcome.hostPort);
         if (outcome.status === 'failed') {
             return { status: 'failed', address, reason: reasonOf(classifyFailure(outcome.error, address, 'opening')) };
         }

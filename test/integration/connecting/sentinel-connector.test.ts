@@ -2,16 +2,16 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
+import type { HostPort } from '../../../src/config/Endpoint';
 import { connectorTo } from '../../../src/connect/ioredis/sentinel/connectorTo';
-import type { Location } from '../../../src/connect/ioredis/sentinel/primaryPolicy';
 import { afterTest } from '../../support/hooks';
 import { RedisServer } from '../../support/RedisServer';
 import { TcpProxy } from '../../support/TcpProxy';
 import { waitFor } from '../../support/waitFor';
 
 function connect(
-    { host, port }: Location,
-    findAgain: () => Promise<Location>,
+    { host, port }: HostPort,
+    findAgain: () => Promise<HostPort>,
     options: { tls?: object; connectTimeout?: number } = {},
 ): Redis {
     const Connector = connectorTo(

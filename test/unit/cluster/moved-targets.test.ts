@@ -1,11 +1,11 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { assert } from 'chai';
+import type { HostPort } from '../../../src/config/Endpoint';
 import type { ClientEvents } from '../../../src/connect/ioredis/clientEvents';
 import { ClusterDriver } from '../../../src/connect/ioredis/cluster/ClusterDriver';
 import { Dialer } from '../../../src/connect/ioredis/cluster/Dialer';
 import { hashSlotOf } from '../../../src/connect/ioredis/cluster/hashSlots';
 import { SlotMap } from '../../../src/connect/ioredis/cluster/SlotMap';
-import type { Location } from '../../../src/connect/ioredis/cluster/SlotMap';
 import { RoutingTable } from '../../../src/connect/ioredis/cluster/RoutingTable';
 import { monotonicNow } from '../../../src/util/time';
 import { afterTest } from '../../support/hooks';
@@ -24,7 +24,7 @@ const IGNORED_EVENTS: ClientEvents = {
     onWarning: () => undefined,
 };
 
-const locationOf = ({ host }: FakeNode): Location => ({ host, port: PORT });
+const hostPortOf = ({ host }: FakeNode): HostPort => ({ host, port: PORT });
 
 suite('The target of a MOVED reply', () => {
     let network: FakeNetwork;
@@ -37,7 +37,7 @@ suite('The target of a MOVED reply', () => {
         [owner, target] = [network.addNode(), network.addNode()];
         owner.replies[SLOTS] = slotsReply([owner]);
         target.replies[SLOTS] = SILENCE;
-        dialer = new Dialer([locationOf(owner)], NEVER_MS, network.createClient);
+        dialer = new Dialer([hostPortOf(owner)], NEVER_MS, network.createClient);
     });
 
     // Without the event, RedisConnection would assume that the request was never sent, and so cannot have taken a lock.
@@ -78,10 +78,10 @@ suite('The target of a MOVED reply', () => {
         const routingTable = new RoutingTable(dialer, events);
         afterTest(() => routingTable.close());
         const mapOf = (node: FakeNode): SlotMap =>
-            SlotMap.parse(slotsReply([node]), dialer.locatorFor(locationOf(node)));
+            SlotMap.parse(slotsReply([node]), dialer.locatorFor(hostPortOf(node)));
         const askedAt = monotonicNow() - 1;
         routingTable.onMapFound(mapOf(owner), askedAt);
-        routingTable.noteMoved(SLOT, routingTable.findOrAddNode(locationOf(target)));
+        routingTable.noteMoved(SLOT, routingTable.findOrAddNode(hostPortOf(target)));
 
         routingTable.onMapFound(mapOf(replacement), askedAt);
 

@@ -59,7 +59,7 @@ suite('The slot router', () => {
 
     /** Resolves to the host that has run the script, or to `failed`. */
     const run = (key = KEY): Promise<unknown> => driver.eval({ text: '' }, [key], []).catch(() => 'failed');
-    const ownerOfKey = (): string | undefined => driver.primaryOf(KEY)?.location.host;
+    const ownerOfKey = (): string | undefined => driver.primaryOf(KEY)?.hostPort.host;
 
     /** Connects to the second primary only. */
     async function open(
@@ -67,8 +67,8 @@ suite('The slot router', () => {
         timeoutMs = NEVER_MS,
         checkHostName?: () => Promise<void>,
     ): Promise<void> {
-        const locations = seeds.map(({ host }) => ({ host, port: PORT }));
-        driver = new ClusterDriver(new Dialer(locations, timeoutMs, network.createClient, { checkHostName }), 'seeds');
+        const seedNodes = seeds.map(({ host }) => ({ host, port: PORT }));
+        driver = new ClusterDriver(new Dialer(seedNodes, timeoutMs, network.createClient, { checkHostName }), 'seeds');
         driver.start(NEVER_MS, {
             onError: (fault) => faults.push(fault),
             onPrimaryLost: ({ address }, { lastSeenAt }) => losses.push({ address, lastSeenAt }),

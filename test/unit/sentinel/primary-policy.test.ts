@@ -1,4 +1,5 @@
 import { assert } from 'chai';
+import type { HostPort } from '../../../src/config/Endpoint';
 import {
     choosePrimary,
     isConclusive,
@@ -7,9 +8,9 @@ import {
     sentinelsToAsk,
     updateWitnesses,
 } from '../../../src/connect/ioredis/sentinel/primaryPolicy';
-import type { Knowledge, Location, Report } from '../../../src/connect/ioredis/sentinel/primaryPolicy';
+import type { Knowledge, Report } from '../../../src/connect/ioredis/sentinel/primaryPolicy';
 
-function at(host: string): Location {
+function at(host: string): HostPort {
     return { host, port: 1 };
 }
 
@@ -22,7 +23,7 @@ function at(host: string): Location {
 function seed(id: string, peers: string, primary: string, epoch = 0): Report {
     return {
         id,
-        location: at(id),
+        hostPort: at(id),
         isSeed: true,
         primary: at(primary),
         namesReplica: false,
@@ -30,7 +31,7 @@ function seed(id: string, peers: string, primary: string, epoch = 0): Report {
         isDiscovering: false,
         peers: peers.split('').map((letter) => {
             const name = letter.toLowerCase();
-            return { id: name, location: at(name), isConnected: letter === name };
+            return { id: name, hostPort: at(name), isConnected: letter === name };
         }),
     };
 }
@@ -48,7 +49,7 @@ function withoutId(report: Report): Report {
 }
 
 function reachedAt(host: string, report: Report): Report {
-    return { ...report, location: at(host) };
+    return { ...report, hostPort: at(host) };
 }
 
 function knowing(reports: Report[], others?: Partial<Knowledge>): Knowledge {

@@ -21,7 +21,7 @@ function answer(id: string, peers: string, primary: string): Answer {
         primary: { host: primary, port: 1 },
         namesReplica: false,
         epoch: 0,
-        peers: peers.split('').map((host) => ({ id: host, location: { host, port: 1 }, isConnected: true })),
+        peers: peers.split('').map((host) => ({ id: host, hostPort: { host, port: 1 }, isConnected: true })),
         isDiscovering: peers === '',
     };
 }
@@ -53,7 +53,7 @@ function driverFor(...answers: Answer[]): {
     const client = new Redis({ lazyConnect: true });
     const driver = new SentinelDriver(
         client,
-        { seeds, learnsPeers: true, connectTimeoutMs: 5000, translate: (location) => location, connect },
+        { seeds, learnsPeers: true, connectTimeoutMs: 5000, translate: (hostPort) => hostPort, connect },
         'test',
     );
     afterTest(() => driver.close());

@@ -1,4 +1,5 @@
 import { formatAddress } from '../../../config/Endpoint';
+import type { HostPort } from '../../../config/Endpoint';
 import { shuffled } from '../../../util/shuffled';
 import { monotonicNow, waitAtMost } from '../../../util/time';
 import type { ConnectionWarning } from '../../ConnectionWarning';
@@ -13,7 +14,6 @@ import { MIN_ROUND_INTERVAL_MS, RefreshLoop } from './RefreshLoop';
 import type { Refreshable } from './RefreshLoop';
 import { SearchConnections } from './SearchConnections';
 import { SlotMap } from './SlotMap';
-import type { Location } from './SlotMap';
 import { isOurCluster } from './trustPolicy';
 import type { KnownCluster } from './trustPolicy';
 
@@ -93,17 +93,17 @@ export class RoutingTable implements NodeOwner, SearchOwner, Refreshable {
         return this.#moves.get(slot)?.target ?? this.#nodes.get(this.#map.owners[slot] ?? '');
     }
 
-    findNode(location: Location): ClusterNode | undefined {
-        return this.#nodes.get(formatAddress(location));
+    findNode(hostPort: HostPort): ClusterNode | undefined {
+        return this.#nodes.get(formatAddress(hostPort));
     }
 
-    isUnreachablePrimary(location: Location): boolean {
-        return this.#map.primaries.has(formatAddress(location)) && this.findNode(location)?.health === 'unreachable';
+    isUnreachablePrimary(hostPort: HostPort): boolean {
+        return this.#map.primaries.has(formatAddress(hostPort)) && this.findNode(hostPort)?.health === 'unreachable';
     }
 
-    /** The location need not be in the slot map, because a new node has no slots yet. */
-    findOrAddNode(location: Location): ClusterNode {
-        const node = this.findNode(location) ?? new ClusterNode(location, this.#dialer, this);
+    /** The node need not be in the slot map, because a new node has no slots yet. */
+    findOrAddNode(hostPort: HostPort): ClusterNode {
+        const node = this.findNode(hostPort) ?? new ClusterNode(hostPort, this.#dialer, this);
         this.#nodes.set(node.address, node);
         return node;
     }
@@ -170,7 +170,7 @@ export class RoutingTable implements NodeOwner, SearchOwner, Refreshable {
             node.close();
             this.#nodes.delete(node.address);
         }
-        for (const location of this.#map.primaries.values()) this.findOrAddNode(location);
+        for (const hostPort of this.#map.primaries.values()) this.findOrAddNode(hostPort);
 
         if (isReplaced) this.#events.onClusterReplaced();
         this.#reportMovedSlots(previous, previousNodes, isReplaced);
@@ -203,7 +203,7 @@ export class RoutingTable implements NodeOwner, SearchOwner, Refreshable {
      * Returns the known nodes in the order in which a search asks them. The target of a MOVED reply is the first to know
      * of a change, and a connected primary costs no new connection. Nodes that have failed come last.
      */
-    #knownNodesByPreference(): Location[] {
+    #knownNodesByPreference(): HostPort[] {
         const [primaries, targets] = [shuffled(this.primaries()), this.#moveTargets()];
         const working = primaries.filter(({ health }) => health === 'working');
         const preferred = new Set([
@@ -214,9 +214,9 @@ export class RoutingTable implements NodeOwner, SearchOwner, Refreshable {
         ]);
         const replicas = shuffled(this.#map.members)
             .filter(([address]) => primaries.every((primary) => primary.address !== address))
-            .map(([, location]) => ({ location }));
+            .map(([, hostPort]) => ({ hostPort }));
         const failed = primaries.filter((node) => !preferred.has(node));
-        return [...preferred, ...replicas, ...failed].map(({ location }) => location);
+        return [...preferred, ...replicas, ...failed].map(({ hostPort }) => hostPort);
     }
 
     /**

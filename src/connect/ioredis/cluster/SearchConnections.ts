@@ -1,10 +1,10 @@
 import { formatAddress } from '../../../config/Endpoint';
+import type { HostPort } from '../../../config/Endpoint';
 import { monotonicNow, randomDelay, waitAtMost } from '../../../util/time';
 import { isConnectionClosed } from '../../failures';
 import { hasReachedTlsServer, ignoreRepeatedSocketErrors } from '../clientEvents';
 import type { NodeClient } from '../RedisClient';
 import type { Dialer } from './Dialer';
-import type { Location } from './SlotMap';
 
 /** How long we wait before we connect again to a seed that answers, or to a server whose TLS handshake has timed out. */
 const MIN_REDIAL_DELAY_MS = 4000;
@@ -49,13 +49,13 @@ export class SearchConnections {
 
     /** Resolves to undefined after the dialer's timeout, or at once if a handshake with this server has just timed out. */
     async ask<T>(
-        location: Location,
+        hostPort: HostPort,
         reuse: Reuse,
         question: (client: NodeClient) => Promise<T>,
     ): Promise<T | undefined> {
-        const address = formatAddress(location);
+        const address = formatAddress(hostPort);
         if (reuse !== 'never' && monotonicNow() < (this.#pausedUntil.get(address) ?? 0)) return undefined;
-        const connection = reuse === 'never' ? this.#connect(location) : this.#findOrConnect(location, reuse);
+        const connection = reuse === 'never' ? this.#connect(hostPort) : this.#findOrConnect(hostPort, reuse);
         let answer: T | undefined;
         try {
             answer = await waitAtMost(question(connection.client), this.#dialer.timeoutMs);
@@ -78,21 +78,21 @@ export class SearchConnections {
         this.#pausedUntil.clear();
     }
 
-    #findOrConnect(location: Location, reuse: Reuse): Connection {
-        const address = formatAddress(location);
+    #findOrConnect(hostPort: HostPort, reuse: Reuse): Connection {
+        const address = formatAddress(hostPort);
         const kept = this.#kept.get(address);
         if (kept !== undefined) {
             if (reuse === 'always' || monotonicNow() < (kept.redialAt ?? Infinity)) return kept;
             this.#disconnect(kept);
         }
-        const connection = this.#connect(location);
+        const connection = this.#connect(hostPort);
         this.#kept.set(address, connection);
         return connection;
     }
 
-    #connect(location: Location): Connection {
-        const client = this.#dialer.createClient(location);
-        const connection: Connection = { address: formatAddress(location), client };
+    #connect(hostPort: HostPort): Connection {
+        const client = this.#dialer.createClient(hostPort);
+        const connection: Connection = { address: formatAddress(hostPort), client };
         // Each question has its own timeout, by which we recognize a stalled handshake.
         client.options.connectTimeout = 0;
         ignoreRepeatedSocketErrors(client);

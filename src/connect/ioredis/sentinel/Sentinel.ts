@@ -1,10 +1,10 @@
 import { formatAddress } from '../../../config/Endpoint';
+import type { HostPort } from '../../../config/Endpoint';
 import { Backoff } from '../../../util/retry';
 import { monotonicNow, randomDelay, startTimer, stopTimer, timeUntil } from '../../../util/time';
 import { isAccessDenied } from '../../failures';
 import type { ClientEvents } from '../clientEvents';
-import { isSameLocation } from './primaryPolicy';
-import type { Location } from './primaryPolicy';
+import { isSameHostPort } from './primaryPolicy';
 import type { Answer, Failover, SentinelConnection } from './SentinelConnection';
 
 /**
@@ -44,7 +44,7 @@ export type SettledOutcome =
 export interface SentinelOwner extends Pick<ClientEvents, 'onWarning'> {
     connect(): SentinelConnection;
     /** @param replaced the former primary, if the Sentinel has announced a failover */
-    onOutcome(replaced?: Location): void;
+    onOutcome(replaced?: HostPort): void;
     onAccessDenied(): void;
 }
 
@@ -55,7 +55,7 @@ export interface SentinelOwner extends Pick<ClientEvents, 'onWarning'> {
  * so clients that connected for each question could keep the Sentinels from performing a failover.
  */
 export class Sentinel {
-    readonly location: Location;
+    readonly hostPort: HostPort;
     readonly #owner: SentinelOwner;
     readonly #backoff = new Backoff(MAX_RETRY_DELAY_MS);
     #outcome: QueryOutcome = { status: 'pending' };
@@ -77,8 +77,8 @@ export class Sentinel {
     #pausedUntil = 0;
     #isClosed = false;
 
-    constructor(location: Location, owner: SentinelOwner) {
-        this.location = location;
+    constructor(hostPort: HostPort, owner: SentinelOwner) {
+        this.hostPort = hostPort;
         this.#owner = owner;
     }
 
@@ -203,7 +203,7 @@ export class Sentinel {
         this.#scheduleRefresh();
         void connection.ended.then(() => connection === this.#watch && this.#onWatchEnded());
         if (!connection.isSubscribeDenied) return;
-        this.#owner.onWarning({ kind: 'sentinel-subscribe-denied', address: formatAddress(this.location) });
+        this.#owner.onWarning({ kind: 'sentinel-subscribe-denied', address: formatAddress(this.hostPort) });
         this.#askIn(POLL_INTERVAL_MS);
     }
 
@@ -251,7 +251,7 @@ export class Sentinel {
         this.#dialTimer = startTimer(Math.max(delayMs, timeUntil(this.#pausedUntil)), () => void this.#startDial());
     }
 
-    #setOutcome(outcome: QueryOutcome, replaced?: Location): void {
+    #setOutcome(outcome: QueryOutcome, replaced?: HostPort): void {
         this.#outcome = outcome;
         this.#owner.onOutcome(replaced);
     }
@@ -270,7 +270,7 @@ export function outcomeOf(connection: SentinelConnection): Promise<SettledOutcom
  * answer must not lead the client back to the former primary meanwhile. A failover raises the epoch by at least one.
  */
 function afterFailover(outcome: QueryOutcome, { to }: Failover): QueryOutcome {
-    if (outcome.status !== 'answered' || isSameLocation(to, outcome.answer.primary)) return outcome;
+    if (outcome.status !== 'answered' || isSameHostPort(to, outcome.answer.primary)) return outcome;
     return { ...outcome, answer: { ...outcome.answer, primary: to, epoch: (outcome.answer.epoch ?? 0) + 1 } };
 }
 
@@ -278,7 +278,7 @@ function afterFailover(outcome: QueryOutcome, { to }: Failover): QueryOutcome {
  * Returns the former primary if two consecutive polls show a failover. A new address without a higher epoch is no
  * failover: an operator has reconfigured the Sentinel. If the epoch is hidden, the new address alone must do.
  */
-function replacedPrimary(previous: QueryOutcome, { primary, epoch }: Answer): Location | undefined {
-    if (previous.status !== 'answered' || isSameLocation(primary, previous.answer.primary)) return undefined;
+function replacedPrimary(previous: QueryOutcome, { primary, epoch }: Answer): HostPort | undefined {
+    if (previous.status !== 'answered' || isSameHostPort(primary, previous.answer.primary)) return undefined;
     return epoch === undefined || epoch > (previous.answer.epoch ?? 0) ? previous.answer.primary : undefined;
 }

@@ -1,8 +1,9 @@
+import type { HostPort } from '../../../config/Endpoint';
 import { waitAtMost } from '../../../util/time';
 import { isConnectionClosed, isReplyError, unknownPrimaryError } from '../../failures';
 import { hasReachedTlsServer, ignoreRepeatedSocketErrors } from '../clientEvents';
 import type { NodeClient } from '../RedisClient';
-import type { Location, Report } from './primaryPolicy';
+import type { Report } from './primaryPolicy';
 
 /** Sentinels announce themselves every 2 s through their primary, so a new one has heard its peers within this time. */
 export const PEER_DISCOVERY_MS = 2500;
@@ -11,15 +12,15 @@ export const PEER_DISCOVERY_MS = 2500;
 const PRIMARY_CONTACT_MS = 1200;
 
 /** The part of a report that comes from the Sentinel. */
-export interface Answer extends Omit<Report, 'location' | 'isSeed'> {
+export interface Answer extends Omit<Report, 'hostPort' | 'isSeed'> {
     /** The `down-after-milliseconds` of the primary, for `redis-lock doctor`. Undefined if an ACL hides it. */
     readonly downAfterMs?: number;
 }
 
 /** A `+switch-master` message. */
 export interface Failover {
-    readonly from: Location;
-    readonly to: Location;
+    readonly from: HostPort;
+    readonly to: HostPort;
 }
 
 type Replies = [address: [host: string, port: string] | null, details?: string[], peers?: string[][], id?: string];
@@ -66,7 +67,7 @@ export class SentinelConnection {
     onFailover(listener: (failover: Failover) => void): void {
         this.#client.on('message', (_channel: string, message: string) => {
             const [, name, oldHost, oldPort, newHost, newPort] = /^(.*) (.*) (.*) (.*) (.*)$/.exec(message) ?? [];
-            if (name === this.#name) listener({ from: toLocation(oldHost, oldPort), to: toLocation(newHost, newPort) });
+            if (name === this.#name) listener({ from: toHostPort(oldHost, oldPort), to: toHostPort(newHost, newPort) });
         });
     }
 
@@ -105,12 +106,12 @@ function parseAnswer([address, details, peers = [], id]: Replies): Answer {
     if (address === null) throw unknownPrimaryError();
     return {
         id,
-        primary: toLocation(...address),
+        primary: toHostPort(...address),
         epoch: details && Number(field(details, 'config-epoch')),
         downAfterMs: details && Number(field(details, 'down-after-milliseconds')),
         peers: peers.map((peer) => ({
             id: field(peer, 'runid'),
-            location: toLocation(field(peer, 'ip'), field(peer, 'port')),
+            hostPort: toHostPort(field(peer, 'ip'), field(peer, 'port')),
             isConnected: !/disconnected|s_down/.test(field(peer, 'flags')),
         })),
         namesReplica: field(details ?? [], 'role-reported') === 'slave',
@@ -129,6 +130,6 @@ function field(reply: readonly string[], name: string): string {
     return reply.find((_, index) => index % 2 === 1 && reply[index - 1] === name) ?? '';
 }
 
-function toLocation(host = '', port = ''): Location {
+function toHostPort(host = '', port = ''): HostPort {
     return { host, port: Number(port) };
 }

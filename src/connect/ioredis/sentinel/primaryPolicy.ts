@@ -10,18 +10,16 @@
  * rule could send old and new processes to different primaries.
  */
 import { formatAddress } from '../../../config/Endpoint';
-import type { Endpoint } from '../../../config/Endpoint';
-
-export type Location = Pick<Endpoint, 'host' | 'port'>;
+import type { HostPort } from '../../../config/Endpoint';
 
 /**
- * A Sentinel. Only its id and its location together identify it: addresses are reused, and some Helm charts derive the
+ * A Sentinel. Only its id and its address together identify it: addresses are reused, and some Helm charts derive the
  * id from the name of the pod, so that it repeats in each namespace.
  */
 interface Member {
     /** Undefined if the Sentinel does not let us read its id. */
     readonly id: string | undefined;
-    readonly location: Location;
+    readonly hostPort: HostPort;
 }
 
 /** A Sentinel, as another Sentinel of its group describes it. */
@@ -32,7 +30,7 @@ export interface Peer extends Member {
 /** What one Sentinel knows. */
 export interface Report extends Member {
     readonly isSeed: boolean;
-    readonly primary: Location;
+    readonly primary: HostPort;
     /** Whether the server in `primary` has told the Sentinel that it is in fact a replica. */
     readonly namesReplica: boolean;
     /** The `config-epoch`, which each failover raises. Undefined if the Sentinel does not let us read it. */
@@ -66,9 +64,9 @@ const MAX_PEERS_TO_ASK = 10;
  *
  * @param failed the server at which a connection has last failed
  */
-export function choosePrimary(known: Knowledge, failed?: Location): Location | undefined {
+export function choosePrimary(known: Knowledge, failed?: HostPort): HostPort | undefined {
     const winners = vote(known);
-    return winners[(winners.findIndex((winner) => isSameLocation(winner, failed)) + 1) % winners.length];
+    return winners[(winners.findIndex((winner) => isSameHostPort(winner, failed)) + 1) % winners.length];
 }
 
 /**
@@ -84,10 +82,10 @@ export function choosePrimary(known: Knowledge, failed?: Location): Location | u
  *
  * @param replaced the former primary, if a Sentinel has just announced a failover
  */
-export function mustLeave(known: Knowledge, server: Location, isWorking: boolean, replaced?: Location): boolean {
-    if (isSameLocation(server, replaced)) return true;
+export function mustLeave(known: Knowledge, server: HostPort, isWorking: boolean, replaced?: HostPort): boolean {
+    if (isSameHostPort(server, replaced)) return true;
     const winners = vote(known);
-    if (winners.some((winner) => isSameLocation(winner, server))) return false;
+    if (winners.some((winner) => isSameHostPort(winner, server))) return false;
     return winners.some((winner) => !isWorking || hasHigherEpoch(known, winner) || hasMajority(known, winner, server));
 }
 
@@ -109,10 +107,10 @@ export function isConclusive(known: Knowledge): boolean {
  *
  * A client may always return to its last primary, because these seeds could not have made it leave that server either.
  */
-export function isPremature(known: Knowledge, choice: Location): boolean {
+export function isPremature(known: Knowledge, choice: HostPort): boolean {
     if (naming(choice, known.witnesses).length > 0) return false;
     const dissenters = known.reports.filter(
-        ({ isSeed, isDiscovering, primary }) => isSeed && isDiscovering && !isSameLocation(primary, choice),
+        ({ isSeed, isDiscovering, primary }) => isSeed && isDiscovering && !isSameHostPort(primary, choice),
     );
     const voters = votersOf(known);
     const support = countSentinels(naming(choice, voters));
@@ -131,7 +129,7 @@ export function isPremature(known: Knowledge, choice: Location): boolean {
  * A witness keeps the highest epoch at which its group has named the primary. SENTINEL REMOVE and MONITOR set the epoch
  * back to 0, and a stale Sentinel would then seem to know of a later failover.
  */
-export function updateWitnesses({ reports, witnesses }: Knowledge, primary: Location | undefined): Report[] {
+export function updateWitnesses({ reports, witnesses }: Knowledge, primary: HostPort | undefined): Report[] {
     const earlier = naming(primary, witnesses);
     const current = naming(primary, reports).map((report) => {
         const group = earlier.filter((witness) => isSameGroup(report, witness));
@@ -145,16 +143,16 @@ export function updateWitnesses({ reports, witnesses }: Knowledge, primary: Loca
  * Returns the Sentinels that are worth asking: those that name the primary, and their peers. The peers of any other
  * Sentinel may belong to another deployment.
  */
-export function sentinelsToAsk(reports: readonly Report[], primary: Location | undefined): Location[] {
+export function sentinelsToAsk(reports: readonly Report[], primary: HostPort | undefined): HostPort[] {
     return naming(primary, reports).flatMap((report) => {
         const connected = report.peers.filter(({ isConnected }) => isConnected);
         // A Sentinel that reaches none of its peers is probably the one that is cut off, so its peers may be alive.
         const peers = (connected.length > 0 ? connected : report.peers).slice(0, MAX_PEERS_TO_ASK);
-        return [report, ...peers].map(({ location }) => location);
+        return [report, ...peers].map(({ hostPort }) => hostPort);
     });
 }
 
-export function isSameLocation(one: Location, other: Location | undefined): boolean {
+export function isSameHostPort(one: HostPort, other: HostPort | undefined): boolean {
     return one.host === other?.host && one.port === other.port;
 }
 
@@ -162,7 +160,7 @@ export function isSameLocation(one: Location, other: Location | undefined): bool
  * Returns the server with the most votes, or several in a tie. Each voter votes for the primary of its group. The epochs
  * of different groups are not comparable, so the larger group breaks a tie.
  */
-function vote(known: Knowledge): Location[] {
+function vote(known: Knowledge): HostPort[] {
     const reports = known.reports.map((report) => withFormerPeers(report, known.witnesses));
     const ballots = votersOf({ ...known, reports }).flatMap((voter) => {
         // A member without peers counts only if it knows of a failover that the voter has missed while it was cut off.
@@ -199,11 +197,11 @@ function votersOf({ reports, witnesses }: Knowledge): Report[] {
  * Within a group, one report with the highest epoch is enough, because the other Sentinels adopt that epoch as soon as
  * they hear of it. At equal epochs, the majority wins.
  */
-function primariesOf(group: readonly Report[]): Location[] {
+function primariesOf(group: readonly Report[]): HostPort[] {
     return distinctPrimaries(mostNamed(highest(group, epochOf)));
 }
 
-function hasHigherEpoch({ reports, witnesses }: Knowledge, rival: Location): boolean {
+function hasHigherEpoch({ reports, witnesses }: Knowledge, rival: HostPort): boolean {
     return naming(rival, reports).some((report) => {
         const group = witnesses.filter((witness) => isSameGroup(report, witness));
         return group.length > 0 && epochOf(report) > highestEpoch(group);
@@ -214,7 +212,7 @@ function hasHigherEpoch({ reports, witnesses }: Knowledge, rival: Location): boo
  * A seed without a report counts for our primary. Otherwise, losing contact with two Sentinels would let a wrong third
  * one draw the client away.
  */
-function hasMajority(known: Knowledge, rival: Location, ours: Location): boolean {
+function hasMajority(known: Knowledge, rival: HostPort, ours: HostPort): boolean {
     const supporters = naming(rival, known.reports).filter((report) => hasPeers(report) && !report.namesReplica);
     const opponents = countSentinels(naming(ours, known.reports)) + known.failedSeeds + known.pendingSeeds;
     return countSentinels(supporters) > opponents && highestEpoch(supporters) >= highestEpoch(known.witnesses);
@@ -222,9 +220,9 @@ function hasMajority(known: Knowledge, rival: Location, ours: Location): boolean
 
 /** One common member is enough, because the others may have been replaced between the two reports. */
 function isSameGroup(one: Report, other: Report): boolean {
-    const isMemberOfOther = ({ id, location }: Member): boolean =>
+    const isMemberOfOther = ({ id, hostPort }: Member): boolean =>
         id !== undefined &&
-        [other, ...other.peers].some((member) => member.id === id && isSameLocation(member.location, location));
+        [other, ...other.peers].some((member) => member.id === id && isSameHostPort(member.hostPort, hostPort));
     return [one, ...one.peers].some(isMemberOfOther);
 }
 
@@ -233,8 +231,8 @@ function isSameGroup(one: Report, other: Report): boolean {
  * hidden, its peers identify it, because it lists every member of the group except itself.
  */
 function countSentinels(reports: readonly Report[]): number {
-    const identityOf = ({ id, location, peers }: Report): string =>
-        id ?? (peers.length > 0 ? String(peers.map((peer) => String(peer.id)).sort()) : formatAddress(location));
+    const identityOf = ({ id, hostPort, peers }: Report): string =>
+        id ?? (peers.length > 0 ? String(peers.map((peer) => String(peer.id)).sort()) : formatAddress(hostPort));
     return new Set(reports.map(identityOf)).size;
 }
 
@@ -243,11 +241,11 @@ function mostNamed<T extends Report>(reports: readonly T[]): T[] {
     return highest(reports, ({ primary }) => countSentinels(naming(primary, reports)));
 }
 
-function naming(primary: Location | undefined, reports: readonly Report[]): Report[] {
-    return reports.filter((report) => isSameLocation(report.primary, primary));
+function naming(primary: HostPort | undefined, reports: readonly Report[]): Report[] {
+    return reports.filter((report) => isSameHostPort(report.primary, primary));
 }
 
-function distinctPrimaries(reports: readonly Report[]): Location[] {
+function distinctPrimaries(reports: readonly Report[]): HostPort[] {
     return [...new Map(reports.map(({ primary }) => [formatAddress(primary), primary])).values()];
 }
 
