@@ -37,7 +37,7 @@ export interface Circumstances {
     readonly uploadsSinceSent: number;
 }
 
-export type ResendDecision =
+type ResendDecision =
     /** The call fails with the error of this attempt. */
     | { readonly action: 'fail' }
     /** The call makes another attempt, if it has time left. */

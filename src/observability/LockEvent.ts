@@ -75,7 +75,7 @@ export interface LockOperation {
 export type Outcome =
     'acquired' | 'contended' | 'released' | 'lost' | 'completed' | 'timeout' | 'queue_full' | 'aborted' | 'failed';
 
-export interface StartEvent {
+interface StartEvent {
     readonly type: 'start';
     readonly operation: LockOperation;
 }
@@ -105,7 +105,7 @@ export interface LogEvent {
     readonly error: Error | undefined;
 }
 
-export interface CounterEvent {
+interface CounterEvent {
     readonly type: 'counter';
     /** The name of the counter, without the prefix `redis_lock.` */
     readonly name: CounterName;

@@ -28,11 +28,11 @@ export interface Observations {
     readonly locking: LockingObservation;
 }
 
-export type ConnectionObservation =
+type ConnectionObservation =
     | { readonly status: 'connected'; readonly address: string; readonly receivesNotifications: boolean }
     | { readonly status: 'failed'; readonly reason: string };
 
-export type SentinelObservation =
+type SentinelObservation =
     /** `epoch` and `downAfterMs` are undefined if an ACL hides them. */
     | {
           readonly status: 'answered';
@@ -51,7 +51,7 @@ export interface PrimaryObservation {
     readonly nodeTimeoutMs?: number;
 }
 
-export type LockingObservation =
+type LockingObservation =
     /** `clockSkew` is a lower bound, in milliseconds, on how far the server's clock is ahead. Negative means behind. */
     { readonly status: 'works'; readonly clockSkew: number } | { readonly status: 'failed'; readonly reason: string };
 

@@ -18,8 +18,7 @@ const RESTART_HOLD_OFF_MS = 2000;
 const HOLD_OFF_WINDOW_MS = RESTART_HOLD_OFF_MS + 1000;
 
 /** The trailing script arguments that make a server with too little uptime refuse a grant. */
-export type GraceArguments =
-    readonly [] | readonly [gracePeriod: number] | readonly [gracePeriod: number, 'best-effort'];
+type GraceArguments = readonly [] | readonly [gracePeriod: number] | readonly [gracePeriod: number, 'best-effort'];
 
 /**
  * Decides how long a restarted server must have been up before this client takes a lock from it.

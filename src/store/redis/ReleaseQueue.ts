@@ -21,7 +21,7 @@ const MAX_REPLICATION_LAG_MS = 5000;
 const RECENT_RELEASE_COUNT = 1000;
 
 /** A request other than a release: an acquire, a transfer, a renewal or an inspection. */
-export interface PendingRequest {
+interface PendingRequest {
     readonly key: string;
     readonly holderId: string | undefined;
     /** The sequence number that the next release will get. Releases with a lower number began before this request. */

@@ -33,7 +33,7 @@ export function errorsOf(votes: Votes<unknown, unknown>): Error[] {
 }
 
 /** A request to all nodes. */
-export interface Ballot<Node, Reply> {
+interface Ballot<Node, Reply> {
     send(node: Node): Promise<Reply>;
     isYes(reply: Reply): boolean;
     /** The nodes whose votes are awaited even if the outcome is already decided. */

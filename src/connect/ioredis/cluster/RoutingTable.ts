@@ -20,7 +20,7 @@ import type { KnownCluster } from './trustPolicy';
 /** How long a request waits for a newer slot map: until the next round starts, and then for a few nodes to answer. */
 const MAX_REFRESH_WAIT_MS = MIN_ROUND_INTERVAL_MS + 500;
 
-export interface RoutingTableEvents extends ClientEvents, Pick<NodeOwner, 'refreshCredentials'> {
+interface RoutingTableEvents extends ClientEvents, Pick<NodeOwner, 'refreshCredentials'> {
     /** A slot map has been read. It may equal the previous one. */
     onRefreshed(): void;
     /** Our Cluster is gone, and the client has followed its seeds to an unrelated Cluster. */

@@ -33,7 +33,7 @@ export interface View {
 export type Answer = View | { readonly kind: 'failed'; readonly fault: Fault };
 
 /** One entry for each known node and for each seed. An entry is undefined if that address has not been asked. */
-export interface Answers {
+interface Answers {
     readonly ofNodes: readonly (Answer | undefined)[];
     readonly ofSeeds: readonly (Answer | undefined)[];
 }

@@ -34,14 +34,14 @@ const MAX_PAUSE_LIMIT_MS = 20_000;
 const LASTING_FAILURE_MS = 10_000;
 
 /** The result of the latest attempt to ask a Sentinel. It is `pending` only until the first attempt has ended. */
-export type QueryOutcome = { readonly status: 'pending' } | SettledOutcome;
+type QueryOutcome = { readonly status: 'pending' } | SettledOutcome;
 
 export type SettledOutcome =
     | { readonly status: 'answered'; readonly answer: Answer; readonly answeredAt: number }
     | { readonly status: 'failed'; readonly error: unknown };
 
 /** What a {@link Sentinel} needs of its driver. */
-export interface SentinelOwner extends Pick<ClientEvents, 'onWarning'> {
+interface SentinelOwner extends Pick<ClientEvents, 'onWarning'> {
     connect(): SentinelConnection;
     /** @param replaced the former primary, if the Sentinel has announced a failover */
     onOutcome(replaced?: HostPort): void;
