@@ -133,7 +133,7 @@ others are already waiting.
 Each round first measures the capacity of the key, with ${OVERLOAD.capacityCallers} callers that never give up. Requests \
 then arrive at even intervals, whether or not the earlier ones have been served. Each request needs the lock for \
 ${OVERLOAD.workMs} ms, and has a deadline ${OVERLOAD.deadlineMs} ms after its arrival. At the deadline its signal aborts and \
-its work stops, as in [Cancel a wait](recipes.md#cancel-a-wait). A request that gets the lock just before its deadline \
+its work stops. A request that gets the lock just before its deadline \
 therefore starts its work, but cannot complete it.`,
         legend: 'More completed requests per second are better. A request that starts but does not complete is wasted work.',
         deployment: 'network',

@@ -1,14 +1,12 @@
-/** Runs the recipes for HTTP routes as printed, on the real Express and Fastify. */
+/** Runs the recipe for HTTP routes as printed, on the real Express and Fastify. */
 import { EventEmitter, once } from 'node:events';
 import { createServer, request as httpRequest } from 'node:http';
 import type { ClientRequest, IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { pipeline } from 'node:stream/promises';
 import { assert } from 'chai';
 import express from 'express';
-import { fastify, type FastifyReply } from 'fastify';
+import { fastify } from 'fastify';
 import type { RedisLock } from '../../src';
 import { errorCode } from '../../src/errors';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
@@ -21,40 +19,41 @@ import { recipeWith, runRecipe } from './runRecipe';
 
 const KEY = 'order:42';
 
-/** Runs after the framework has read the request's body, and before the route. */
+/** Runs before the route. */
 type Middleware = (response: ServerResponse) => Promise<unknown>;
 
-/** Runs code that adds a route to `scope.app`, and that can use the helpers of the recipes. */
-function addRoute(code: string, scope: object): Promise<unknown> {
-    return runRecipe(recipeWith('function disconnectSignal') + recipeWith('function lockedRoute') + code, scope);
+/** Adds the route whose code contains `excerpt` to `scope.app`. */
+function addRoute(excerpt: string, scope: object): Promise<unknown> {
+    return runRecipe(['function disconnectSignal', 'function addItem', excerpt].map(recipeWith).join(''), scope);
 }
 
-async function onExpress(code: string, scope: object, middleware: Middleware): Promise<Server> {
+async function onExpress(scope: object, middleware: Middleware): Promise<Server> {
     // In any other environment, Express prints the errors of its routes.
     const app = express().set('env', 'test');
-    app.use(express.json(), (_request, response, next) => void middleware(response).then(() => next()));
-    await addRoute(code, { ...scope, app });
+    app.use((_request, response, next) => void middleware(response).then(() => next()));
+    await addRoute('express.json()', { ...scope, app, express });
     return createServer(app);
 }
 
-async function onFastify(code: string, scope: object, middleware?: Middleware): Promise<Server> {
+async function onFastify(scope: object, middleware: Middleware): Promise<Server> {
     const app = fastify();
-    app.addHook('preHandler', async (_request, reply) => middleware?.(reply.raw));
-    await addRoute(code, { ...scope, app });
+    app.addHook('preHandler', async (_request, reply) => middleware(reply.raw));
+    await addRoute('reply.raw', { ...scope, app });
     await app.ready();
     return app.server;
 }
 
-/** Starts the server, and returns a function that sends a POST request to `path`. */
-async function listen(server: Server, path: string): Promise<() => ClientRequest> {
+/** Starts the server, and returns a function that posts an item to order 42. */
+async function listen(server: Server): Promise<(sku?: number) => ClientRequest> {
     await once(server.listen(0, '127.0.0.1'), 'listening');
     afterTest(() => server.close().closeAllConnections());
     const { port } = server.address() as AddressInfo;
     const headers = { 'content-type': 'application/json' };
-    return () => {
-        const request = httpRequest({ host: '127.0.0.1', port, path, headers, method: 'POST', agent: false });
-        return request.on('error', () => undefined).end('{}');
-    };
+    const options = { host: '127.0.0.1', port, path: '/orders/42/items', headers, method: 'POST', agent: false };
+    return (sku = 1) =>
+        httpRequest(options)
+            .on('error', () => undefined)
+            .end(JSON.stringify({ sku }));
 }
 
 async function responseTo(request: ClientRequest): Promise<{ status?: number; body: string }> {
@@ -62,15 +61,16 @@ async function responseTo(request: ClientRequest): Promise<{ status?: number; bo
     return { status: response.statusCode, body: await text(response) };
 }
 
-for (const [title, createApp, route, body] of [
-    ['The recipe that cancels a wait, on Express', onExpress, '/orders/:id/ship', ''],
-    ['The recipe that locks a route, on Express', onExpress, '/orders/:id/cancel', '{"cancelled":true}'],
-    ['The recipe that locks a route, on Fastify', onFastify, '/orders/:id/cancel', '{"cancelled":true}'],
+for (const [framework, createApp] of [
+    ['Express', onExpress],
+    ['Fastify', onFastify],
 ] as const) {
-    suite(title, () => {
+    suite(`The recipe that locks an HTTP route, on ${framework}`, () => {
         let lock: RedisLock;
         let store: MemoryStore;
-        let post: () => ClientRequest;
+        let post: (sku?: number) => ClientRequest;
+        let savedOrder: { items: { sku: number }[] };
+        /** Runs between the read of the order and its write. */
         let work: (signal: AbortSignal) => Promise<unknown>;
         let authenticate: Middleware;
         let responses: ServerResponse[];
@@ -87,22 +87,48 @@ for (const [title, createApp, route, body] of [
             store = new MemoryStore();
             lock = await openLock({}, store);
             [work, authenticate, responses, outcomes] = [yieldToEventLoop, yieldToEventLoop, [], []];
-            const change = (_id: string, { signal }: { signal: AbortSignal }): unknown => work(signal);
-            const scope = { lock: { withLock }, orders: { ship: change, cancel: change } };
-            const server = await createApp(recipeWith(route), scope, (response) => {
+            savedOrder = { items: [] };
+            const orders = {
+                async load(_id: string, { signal }: { signal: AbortSignal }): Promise<unknown> {
+                    const order = structuredClone(savedOrder);
+                    await work(signal);
+                    return order;
+                },
+                async save(order: typeof savedOrder): Promise<void> {
+                    await yieldToEventLoop();
+                    savedOrder = order;
+                },
+            };
+            const server = await createApp({ lock: { withLock }, orders }, (response) => {
                 responses.push(response);
                 return authenticate(response);
             });
-            post = await listen(server, route.replace(':id', '42'));
+            post = await listen(server);
         });
 
-        test('sends the response of the handler', async () => {
-            assert.deepEqual(await responseTo(post()), { status: 200, body });
+        test('sends the data that the callback returns', async () => {
+            assert.deepEqual(await responseTo(post(7)), { status: 200, body: '{"items":[{"sku":7}]}' });
+        });
+
+        test('keeps the updates of all concurrent requests', async () => {
+            const skus = Array.from({ length: 10 }, (_, sku) => sku);
+            work = () => waitFor(() => responses.length, skus.length);
+            await Promise.all(skus.map((sku) => responseTo(post(sku))));
+            assert.sameMembers(
+                savedOrder.items.map(({ sku }) => sku),
+                skus,
+            );
+        });
+
+        test('answers with the status of an error that the work throws', async () => {
+            work = () => Promise.reject(Object.assign(new Error('No such order'), { status: 404 }));
+            assert.include(await responseTo(post()), { status: 404 });
         });
 
         test('answers LOCK_TIMEOUT with 409', async () => {
-            work = () => lock.acquire(null, KEY, { timeout: 0 });
+            await lock.acquire(null, KEY);
             assert.include(await responseTo(post()), { status: 409 });
+            assert.deepEqual(outcomes, ['LOCK_TIMEOUT']);
         });
 
         test('answers with 500 if the work completes after the lock has been lost', async () => {
@@ -123,13 +149,14 @@ for (const [title, createApp, route, body] of [
             assert.deepEqual(outcomes, ['completed', 'completed', 'completed']);
         });
 
-        test('leaves the key free if the client leaves while it waits', async () => {
+        test('leaves no waiter and no holder if the client leaves while it waits', async () => {
             const holder = await lock.acquire(null, KEY);
             const client = post();
             await waitForWaiters(lock, KEY, 1);
             client.destroy();
-            await waitFor(() => outcomes.length);
+            await waitForWaiters(lock, KEY, 0);
             await holder.release();
+            await waitFor(() => outcomes.length);
             assert.deepEqual(outcomes, ['LOCK_ABORTED']);
             assert.isFalse(await isLocked(lock, KEY));
         });
@@ -158,116 +185,3 @@ for (const [title, createApp, route, body] of [
         });
     });
 }
-
-suite('A locked route whose client falls silent during an upload', () => {
-    for (const [framework, createApp, parser] of [
-        ['Express', onExpress, ''],
-        ['Fastify', onFastify, "app.addContentTypeParser('*', async () => undefined);"],
-    ] as const) {
-        test(`frees its key on ${framework}`, async () => {
-            const lock = await openLock({}, new MemoryStore());
-            // Makes the recipe's limit pass a hundred times as fast.
-            const withLock = (...[context, key, options, callback]: Parameters<RedisLock['withLock']>): unknown =>
-                lock.withLock(
-                    context,
-                    key,
-                    { ...options, maxHoldTime: (options.maxHoldTime ?? Infinity) / 100 },
-                    callback,
-                );
-            let upload: Promise<string> | undefined;
-            const handler = (request: IncomingMessage & { raw?: IncomingMessage }): unknown =>
-                (upload = text(request.raw ?? request));
-            const code = `${parser} app.post('/', lockedRoute(lock, () => '${KEY}', handler));`;
-            const server = await createApp(code, { lock: { withLock }, handler }, yieldToEventLoop);
-            await listen(server, '/');
-            const { port } = server.address() as AddressInfo;
-            const client = httpRequest({ host: '127.0.0.1', port, method: 'POST', agent: false });
-            client.on('error', () => undefined).write('The first part');
-            await waitFor(() => upload !== undefined);
-            await waitFor(() => isLocked(lock, KEY), false);
-        });
-    }
-});
-
-suite('The response of a locked route on Fastify', () => {
-    const ROUTE = `app.post('/', lockedRoute(lock, () => '${KEY}', (request, reply) => handler(reply)));`;
-    let lock: RedisLock;
-
-    async function released(): Promise<void> {
-        await waitFor(() => isLocked(lock, KEY), false);
-        await yieldToEventLoop();
-    }
-
-    setup(async () => {
-        lock = await openLock({}, new MemoryStore());
-    });
-
-    test('is the value that the handler returns', async () => {
-        const post = await listen(await onFastify(ROUTE, { lock, handler: () => null }), '/');
-        assert.deepEqual(await responseTo(post()), { status: 200, body: 'null' });
-    });
-
-    test('is complete although an onSend hook outlasts the lock', async () => {
-        const onSend = async (_request: unknown, _reply: unknown, payload: unknown): Promise<unknown> => {
-            if (payload !== undefined) await released();
-            return payload;
-        };
-        const handler = (reply: FastifyReply): void => void reply.send('done');
-        const server = await onFastify(`app.addHook('onSend', onSend); ${ROUTE}`, { lock, handler, onSend });
-        const post = await listen(server, '/');
-        assert.deepEqual(await responseTo(post()), { status: 200, body: 'done' });
-    });
-
-    for (const [description, handler] of [
-        ['returns it', '(request, reply) => reply.send(body())'],
-        ['returns it from an async function', 'async (request, reply) => reply.send(body())'],
-        ['awaits it', 'async (request, reply) => { await reply.send(body()); }'],
-        ['returns it under a second lock', "lockedRoute(lock, () => 'other', (request, reply) => reply.send(body()))"],
-    ]) {
-        for (const delay of ['stream', 'onSend hook']) {
-            test(`does not keep the lock through a slow ${delay} if the handler ${description}`, async () => {
-                const stream = new PassThrough();
-                const body = (): unknown => {
-                    void released().then(
-                        () => stream.end('done'),
-                        () => stream.end('still locked'),
-                    );
-                    return stream;
-                };
-                const hook = delay === 'stream' ? '' : "app.addHook('onSend', (_, __, payload) => text(payload));";
-                const code = `${hook} app.post('/', lockedRoute(lock, () => '${KEY}', ${handler}));`;
-                const post = await listen(await onFastify(code, { lock, body, text }), '/');
-                assert.deepEqual(await responseTo(post()), { status: 200, body: 'done' });
-            });
-        }
-    }
-
-    test('is streamed under the lock if the handler awaits its pipeline', async () => {
-        async function* source(): AsyncGenerator<string> {
-            await yieldToEventLoop();
-            yield String(await isLocked(lock, KEY));
-        }
-        const handler = (reply: FastifyReply): Promise<void> => pipeline(source, reply.raw);
-        const post = await listen(await onFastify(ROUTE, { lock, handler }), '/');
-        assert.deepEqual(await responseTo(post()), { status: 200, body: 'true' });
-        await released();
-    });
-
-    test("can come from Fastify's `this`", async () => {
-        const code = `app.decorate('greeting', 'hello');
-            app.post('/', lockedRoute(lock, () => '${KEY}', function () { return this.greeting; }));`;
-        const post = await listen(await onFastify(code, { lock }), '/');
-        assert.deepEqual(await responseTo(post()), { status: 200, body: 'hello' });
-    });
-
-    // Compression also turns a response into a stream.
-    test('can be a stream, for which the release does not wait', async () => {
-        const handler = (reply: FastifyReply): void => {
-            const stream = new PassThrough();
-            void reply.send(stream);
-            void released().then(() => stream.end('done'));
-        };
-        const post = await listen(await onFastify(ROUTE, { lock, handler }), '/');
-        assert.deepEqual(await responseTo(post()), { status: 200, body: 'done' });
-    });
-});
