@@ -2,7 +2,9 @@
 import { once } from 'node:events';
 import { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { AbstractConnector, Redis } from 'ioredis';
+import { AbstractConnector } from 'ioredis';
+import type { Redis } from 'ioredis';
+import { createAdminClient } from '../support/adminClient';
 import { until } from './steps';
 
 /** As in Kubernetes, all servers use the same port, and differ in their IP address. */
@@ -79,5 +81,5 @@ export function openAdminClient(host: string, password: string | undefined): Red
             return Promise.resolve(this.stream);
         }
     }
-    return new Redis({ Connector, password, protocol: 2, retryStrategy: null }).on('error', () => undefined);
+    return createAdminClient({ Connector, password, protocol: 2, retryStrategy: null });
 }

@@ -6,7 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
-import { Redis } from 'ioredis';
+import type { Redis } from 'ioredis';
+import { createAdminClient } from './adminClient';
 import { afterTest } from './hooks';
 import type { Settings } from './locks';
 import { redisBinary } from './redisBinary';
@@ -89,10 +90,7 @@ export class RedisServer {
 
     /** A plain client for arranging and inspecting the server's state. */
     get client(): Redis {
-        if (this.#client === undefined) {
-            this.#client = new Redis({ host: this.host, port: this.port, retryStrategy: () => 20 });
-            this.#client.on('error', () => undefined);
-        }
+        this.#client ??= createAdminClient({ host: this.host, port: this.port, retryStrategy: () => 20 });
         return this.#client;
     }
 
