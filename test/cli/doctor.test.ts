@@ -190,6 +190,12 @@ suite('redis-lock doctor', () => {
             assert.match(report(findings, 'failover'), /^ok: .*cannot fail over.*$/);
         });
 
+        test('is judged on a Cluster that lacks the replicas of options.replicas', async () => {
+            const connection = { uri: uriOf(await startClusterOfOne()) };
+            const findings = await diagnoseConfig({ connection, options: { topology: 'cluster', replicas: 1 } });
+            assert.include(report(findings, 'failover'), 'cluster-node-timeout');
+        });
+
         for (const { setting, start, options, setCommand, hidingRule, sufficientTtl } of [
             {
                 setting: 'down-after-milliseconds',

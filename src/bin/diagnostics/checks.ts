@@ -104,9 +104,11 @@ function checkEviction({ primaries }: Observations): Verdict[] {
 }
 
 /** Judges the server that is slowest to detect a crash, because the failover may need its vote. */
-function checkFailoverTime({ settings: { topology, ttl }, sentinels, primaries }: Observations): Verdict[] {
+function checkFailoverTime({ settings, sentinels, primaries }: Observations): Verdict[] {
+    const { topology, ttl, replicas } = settings;
     // A Cluster without replicas cannot fail over, so it has no failover that could be too slow.
-    if (topology === 'cluster' && primaries.every((primary) => connectedReplicas(primary) === 0)) return [];
+    const hasNoReplicas = replicas === 0 && primaries.every((primary) => connectedReplicas(primary) === 0);
+    if (topology === 'cluster' && hasNoReplicas) return [];
     const timeouts = [
         ...sentinels.flatMap((sentinel) => (sentinel.status === 'answered' ? (sentinel.downAfterMs ?? []) : [])),
         ...primaries.flatMap(({ nodeTimeoutMs }) => nodeTimeoutMs ?? []),
