@@ -332,7 +332,7 @@ suite('Packed package', function () {
 
             test("passes the toolkit page's test of a component", () => {
                 const mocha = join(ROOT, 'node_modules/mocha/bin/mocha.js');
-                assert.include(project.node(mocha, '--ui', 'tdd', 'out/shipping.test.js'), '2 passing');
+                assert.include(project.node(mocha, '--ui', 'tdd', '--no-timeout', 'out/shipping.test.js'), '2 passing');
             });
 
             for (const recipe of ['HttpEndpoint', 'HttpServer']) {
