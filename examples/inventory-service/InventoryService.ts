@@ -38,7 +38,8 @@ export class InventoryService implements IConfigurable, IReferenceable {
      */
     async placeOrder(context: IContext, sku: string): Promise<number> {
         const key = `stock:${sku}`;
-        // Without a timeout, the call waits for the lock's retry budget, which config/config.yml sets.
+        // Without a timeout, RedisLock waits for its retry budget, which config/config.yml sets. The toolkit's own locks
+        // have no such budget, and need a timeout here.
         await this.#lock.acquireLock(context, key, this.#lockTtl);
         try {
             // acquireLock does not renew the lock, so cancel the work well before the lock expires.
