@@ -11,8 +11,8 @@ import { parseHolderId } from '../store/holderId';
 import { wallClockNow } from '../util/time';
 
 const NESTING_HINT =
-    'The holder is this process. If this call is nested inside that lock, lock the key only in the outer call. ' +
-    'Or take the outer lock with withLock, and pass its lease as the context.';
+    'The holder is this process. If this call is nested inside that lock, pass its lease as the context. ' +
+    'acquireLock returns no lease, so with that method, lock the key only in the outer call.';
 
 const OVERRUNS: Record<Overrun, string> = {
     unanswered:

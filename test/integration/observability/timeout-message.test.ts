@@ -60,7 +60,7 @@ for (const storeName of ['Redis', 'MemoryStore']) {
             void (await enqueue(2));
             const message = await timeOut('key', async () => undefined);
             assert.include(message, 'One holder kept it for the whole wait. 2 waiters were still ahead of this call.');
-            assert.match(message, /nested .* lock the key only in the outer call.* pass its lease/);
+            assert.match(message, /nested .* pass its lease.* lock the key only in the outer call/);
             assert.match(recorder.lines.join('\n'), /One holder kept it .* requested the lock \d+ ms ago/);
         });
 
