@@ -14,7 +14,8 @@ import type { Observations, PrimaryObservation } from './observe';
 const REPLICAS_CAVEATS =
     'Count every replica that can be promoted, including those that are down. ' +
     'The option turns on a grace period, which no TTL may exceed, and locking stops while a replica is down. ' +
-    'If a crash promotes a former primary, all locking stops until the crashed server is back.';
+    'A replica that is promoted for the first time may grant locks alone. ' +
+    'But if a crash promotes a former primary, all locking stops until the crashed server is back.';
 
 export function checkRestart({ settings, primaries }: Observations): Verdict[] {
     if (primaries.length === 0) return [];
