@@ -74,6 +74,7 @@ const INVALID_VALUES: readonly [name: string, value: Settings[string], message: 
     ['connection.options.tls', true, /does not turn TLS on/],
     ['credential.sentinel.password', SECRET, /is unknown here/],
     ['connections.redis', `redis://:${SECRET}@one`, /must be a section/],
+    ['connection.tls.host', 'one', /does not turn TLS on/],
     ['db', 2, /options\.db_num/],
     ['tls', true, /does not turn TLS on/],
     ['TLS', true, /does not turn TLS on/],
