@@ -2,6 +2,7 @@
 import { ConfigParams } from 'pip-services4-components-node';
 import type { IContext, IReferences } from 'pip-services4-components-node';
 import { ConnectionResolver, CredentialResolver } from 'pip-services4-config-node';
+import type { ConnectionParams } from 'pip-services4-config-node';
 import { lookupError, noConnectionError, noCredentialError } from '../errors';
 import { waitAtMost } from '../util/time';
 import { readEndpoint } from './Endpoint';
@@ -31,14 +32,24 @@ export async function resolveEndpoints(
     references: IReferences | undefined,
     context: IContext,
 ): Promise<[Endpoint, ...Endpoint[]]> {
-    const resolver = new ConnectionResolver(withConnectionSection(config), references);
-    const configured = resolver.getAll();
-    const resolved = await lookUp('discovery service', settings, () => resolver.resolveAll(context));
-    if (resolved.length < configured.length) {
-        throw noConnectionError(configured.flatMap((connection) => connection.getDiscoveryKey() ?? []));
+    // As in the toolkit, the connections that need no discovery come first. The order matters, because the first
+    // Redlock node keeps the queue, and the first seed supplies the parameters for all servers.
+    const configured = new ConnectionResolver(withConnectionSection(config))
+        .getAll()
+        .toSorted((a, b) => Number(a.useDiscovery()) - Number(b.useDiscovery()));
+    // Resolve each connection on its own. Otherwise a key with several addresses would hide a key with none.
+    const resolveOne = (connection: ConnectionParams): Promise<ConnectionParams[]> => {
+        const resolver = new ConnectionResolver(undefined, references);
+        resolver.add(connection);
+        return resolver.resolveAll(context);
+    };
+    const resolved = await lookUp('discovery service', settings, () => Promise.all(configured.map(resolveOne)));
+    const unresolved = configured.filter((_, index) => resolved[index]?.length === 0);
+    if (unresolved.length > 0) {
+        throw noConnectionError(unresolved.flatMap((connection) => connection.getDiscoveryKey() ?? []));
     }
     const [tlsOption] = namesInSection(config, 'options.tls');
-    const [first, ...others] = resolved.map((connection) => readEndpoint(connection, settings, tlsOption));
+    const [first, ...others] = resolved.flat().map((connection) => readEndpoint(connection, settings, tlsOption));
     if (first === undefined) throw noConnectionError([]);
     validateEndpoints([first, ...others], settings.topology);
     return [first, ...others];

@@ -1,0 +1,104 @@
+import { assert } from 'chai';
+import { Descriptor, References } from 'pip-services4-components-node';
+import type { RedisLock } from '../../../src';
+import { assertRejects } from '../../support/assertRejects';
+import { afterTest } from '../../support/hooks';
+import { createLock } from '../../support/locks';
+import type { Settings } from '../../support/locks';
+import { RedisCluster } from '../../support/RedisCluster';
+import { RedisServer } from '../../support/RedisServer';
+import { RemoteStore } from '../../support/RemoteStore';
+import { TelemetryRecorder } from '../../support/telemetry';
+
+const TOPOLOGIES = {
+    standalone: {},
+    sentinel: { 'options.sentinel_name': 'locks' },
+    cluster: {},
+    redlock: { 'options.grace_period': 0 },
+};
+
+type Topology = keyof typeof TOPOLOGIES;
+
+suite('Lookups in components that open, close and fail', () => {
+    let primary: RedisServer;
+    let successor: RedisServer;
+    let sentinel: RedisServer;
+    /** Every server that can store locks. */
+    let servers: RedisServer[];
+    let seeds: Record<Topology, readonly RedisServer[]>;
+    let stores: Record<'discovery service' | 'credential store', RemoteStore>;
+    let recorder: TelemetryRecorder;
+
+    suiteSetup(async () => {
+        const cluster = await RedisCluster.startForSuite();
+        [primary, successor] = [await RedisServer.startForSuite(), await RedisServer.startForSuite()];
+        sentinel = await RedisServer.startForSuite(
+            ['--sentinel'],
+            `sentinel monitor locks 127.0.0.1 ${primary.port} 1`,
+        );
+        const redlock = [primary, successor, await RedisServer.startForSuite()];
+        servers = [...redlock, ...cluster.servers];
+        seeds = { standalone: [primary], sentinel: [sentinel], cluster: cluster.servers, redlock };
+    });
+
+    suiteTeardown(() => Promise.all([sentinel, ...servers].map((server) => server.stop())));
+
+    setup(async () => {
+        afterTest(() => Promise.all(servers.map(({ client }) => client.flushall())));
+        recorder = new TelemetryRecorder();
+        stores = { 'discovery service': new RemoteStore(), 'credential store': new RemoteStore() };
+        for (const store of Object.values(stores)) await store.open();
+        await setPassword('first-secret');
+    });
+
+    function setAddresses(addresses: readonly RedisServer[]): void {
+        stores['discovery service'].entries.set(
+            'redis',
+            addresses.map(({ host, port }) => ({ host, port })),
+        );
+    }
+
+    /** Changes the password on the servers and in the store. Existing connections keep working. */
+    async function setPassword(password: string, targets = servers): Promise<void> {
+        for (const { client } of targets) {
+            await client.call('ACL', 'SETUSER', 'app', 'on', 'resetpass', `>${password}`, '~*', '&*', '+@all');
+        }
+        stores['credential store'].entries.set('login', [{ username: 'app', password }]);
+    }
+
+    function create(topology: Topology, settings: Settings = {}): RedisLock {
+        setAddresses(seeds[topology]);
+        const lock = createLock({
+            'connections.0.discovery_key': 'redis',
+            'credential.store_key': 'login',
+            'options.topology': topology,
+            'options.connect_timeout': 60_000,
+            ...TOPOLOGIES[topology],
+            ...settings,
+        });
+        const references = new References();
+        references.put(new Descriptor('test', 'logger', '*', '*', '1.0'), recorder);
+        references.put(new Descriptor('test', 'discovery', '*', '*', '1.0'), stores['discovery service']);
+        references.put(new Descriptor('test', 'credential-store', '*', '*', '1.0'), stores['credential store']);
+        lock.setReferences(references);
+        return lock;
+    }
+
+    suite('open', () => {
+        for (const topology of ['sentinel', 'cluster', 'redlock'] as const) {
+            test(`names only the unresolved key of a ${topology}, although another key has several addresses`, async () => {
+                const lock = create(topology, { 'connections.1.discovery_key': 'missing' });
+                if (topology === 'sentinel') setAddresses([sentinel, sentinel]);
+                const { message } = await assertRejects(lock.open(null), 'NO_CONNECTION');
+                assert.include(message, 'connection.discovery_key missing. ');
+            });
+        }
+
+        test('puts the Redlock nodes without a discovery key first, as the toolkit does', async () => {
+            const lock = create('redlock', { 'connections.1.host': primary.host, 'connections.1.port': primary.port });
+            setAddresses(seeds.redlock.slice(1));
+            await lock.open(null);
+            assert.include(recorder.lines.join(), seeds.redlock.map(({ host, port }) => `${host}:${port}`).join(', '));
+        });
+    });
+});
