@@ -4,6 +4,7 @@ import type { IContext, IReferences } from 'pip-services4-components-node';
 import { ConnectionResolver, CredentialResolver } from 'pip-services4-config-node';
 import type { ConnectionParams } from 'pip-services4-config-node';
 import { lookupError, noConnectionError, noCredentialError } from '../errors';
+import type { LookupService } from '../errors';
 import { waitAtMost } from '../util/time';
 import { readEndpoint } from './Endpoint';
 import type { Endpoint } from './Endpoint';
@@ -79,11 +80,7 @@ export async function resolveCredentials(
     return Object.fromEntries(entries.filter(([, value]) => value));
 }
 
-async function lookUp<T>(
-    service: Parameters<typeof lookupError>[0],
-    { connect_timeout }: Settings,
-    request: () => Promise<T>,
-): Promise<T> {
+async function lookUp<T>(service: LookupService, { connect_timeout }: Settings, request: () => Promise<T>): Promise<T> {
     try {
         const result = await waitAtMost(
             request().then((value) => ({ value })),

@@ -1,6 +1,7 @@
 import { assert } from 'chai';
 import { Descriptor, References } from 'pip-services4-components-node';
 import type { RedisLock } from '../../../src';
+import type { LookupService } from '../../../src/errors';
 import { assertRejects } from '../../support/assertRejects';
 import { afterTest } from '../../support/hooks';
 import { createLock } from '../../support/locks';
@@ -19,6 +20,14 @@ const TOPOLOGIES = {
 
 type Topology = keyof typeof TOPOLOGIES;
 
+const ALL_TOPOLOGIES = Object.keys(TOPOLOGIES) as Topology[];
+
+/** Each service, with the code of the error for its empty answer. */
+const SERVICES = [
+    ['discovery service', 'NO_CONNECTION'],
+    ['credential store', 'NO_CREDENTIAL'],
+] as const;
+
 suite('Lookups in components that open, close and fail', () => {
     let primary: RedisServer;
     let successor: RedisServer;
@@ -26,7 +35,7 @@ suite('Lookups in components that open, close and fail', () => {
     /** Every server that can store locks. */
     let servers: RedisServer[];
     let seeds: Record<Topology, readonly RedisServer[]>;
-    let stores: Record<'discovery service' | 'credential store', RemoteStore>;
+    let stores: Record<LookupService, RemoteStore>;
     let recorder: TelemetryRecorder;
 
     suiteSetup(async () => {
@@ -100,5 +109,18 @@ suite('Lookups in components that open, close and fail', () => {
             await lock.open(null);
             assert.include(recorder.lines.join(), seeds.redlock.map(({ host, port }) => `${host}:${port}`).join(', '));
         });
+    });
+
+    suite('a call before the stores have opened', () => {
+        for (const topology of ALL_TOPOLOGIES) {
+            for (const [service, code] of SERVICES) {
+                test(`says where to list the ${service} (${topology})`, async () => {
+                    stores[service] = new RemoteStore();
+                    const { message } = await assertRejects(create(topology).acquire(null, 'key'), code);
+                    assert.include(message, `the ${service} may be unavailable or not open yet`);
+                    assert.include(message, `list the ${service} above the lock and the components that use the lock`);
+                });
+            }
+        }
     });
 });
