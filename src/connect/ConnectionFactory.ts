@@ -1,10 +1,11 @@
 import { Descriptor } from 'pip-services4-components-node';
-import type { ConfigParams, IContext, IReferences } from 'pip-services4-components-node';
+import type { IContext, IReferences } from 'pip-services4-components-node';
 import { asContext } from '../context';
 import type { LockContext } from '../context';
 import { badOption } from '../errors';
 import { hasUnpairedSurrogate, UNPAIRED_SURROGATE } from '../keys';
-import { hasConnections, resolveCredentials, resolveEndpoints } from '../config/connectionConfig';
+import { hasConnections } from '../config/connectionConfig';
+import { ConnectionLookup } from './ConnectionLookup';
 import {
     createDriver,
     createDriverLike,
@@ -41,7 +42,7 @@ interface Dependencies {
 }
 
 /**
- * Turns one configuration into connections. Each session has its own factory, which never changes.
+ * Turns one configuration into connections. Each session has its own factory, whose configuration never changes.
  *
  * The address of Redis comes either from a client given to the constructor or from the configured connections. If there
  * is neither, the factory looks for a client in the references, under `*:client:ioredis:*:1.0`.
@@ -49,8 +50,7 @@ interface Dependencies {
 export class ConnectionFactory {
     /** They include the topology, the database and the key prefix of the application's client, if there is one. */
     readonly settings: Settings;
-    readonly #parameters: ConfigParams;
-    readonly #references: IReferences | undefined;
+    readonly #lookup: ConnectionLookup;
     readonly #client: IoredisClient | undefined;
     readonly #openedDeployments: Set<string> | undefined;
 
@@ -61,10 +61,9 @@ export class ConnectionFactory {
      * @throws ConfigException `BAD_OPTION` if the configuration contradicts the application's client
      */
     constructor(configuration: Configuration, { references, client, openedDeployments }: Dependencies = {}) {
-        this.#parameters = configuration.parameters;
-        this.#references = references;
+        this.#lookup = new ConnectionLookup(configuration, references);
         this.#openedDeployments = openedDeployments;
-        this.#client = client ?? this.#referencedClient();
+        this.#client = client ?? referencedClient(configuration, references);
         this.settings = this.#client === undefined ? configuration.settings : settingsWith(this.#client, configuration);
     }
 
@@ -81,27 +80,26 @@ export class ConnectionFactory {
         return drivers.map((driver) => new RedisConnection(driver, this.settings, this.#openedDeployments));
     }
 
-    #referencedClient(): IoredisClient | undefined {
-        if (hasConnections(this.#parameters)) return undefined;
-        return this.#references?.getOneOptional<IoredisClient>(CLIENT_DESCRIPTOR) ?? undefined;
-    }
-
     async #createDrivers(context: IContext): Promise<Driver[]> {
-        const [config, settings, references] = [this.#parameters, this.settings, this.#references];
-        const endpoints = await resolveEndpoints(config, settings, references, context);
-        const credentials = await resolveCredentials(config, settings, references, context);
+        const { settings } = this;
+        const { endpoints, credentials } = await this.#lookup.lookUp(context);
         validateClientCertificate(settings);
 
         // Only the address of a standalone server is looked up again after a disconnect. Redlock needs a fixed set of
         // nodes, and Sentinel and Cluster clients discover new addresses by themselves.
         const canMove = settings.topology === 'standalone';
-        const refresh: Refresh = async () => ({
-            endpoint: canMove ? (await resolveEndpoints(config, settings, references, context))[0] : undefined,
-            credentials: await resolveCredentials(config, settings, references, context),
-        });
+        const refresh: Refresh = async () => {
+            const newest = await this.#lookup.lookUp(context, canMove ? undefined : endpoints);
+            return { endpoint: canMove ? newest.endpoints[0] : undefined, credentials: newest.credentials };
+        };
         if (settings.topology !== 'redlock') return [createDriver(endpoints, credentials, settings, refresh)];
         return endpoints.map((endpoint) => createDriver([endpoint], credentials, settings, refresh));
     }
+}
+
+function referencedClient({ parameters }: Configuration, references?: IReferences): IoredisClient | undefined {
+    if (hasConnections(parameters)) return undefined;
+    return references?.getOneOptional<IoredisClient>(CLIENT_DESCRIPTOR) ?? undefined;
 }
 
 /** Adds the key prefix, the database and the topology of an application's client to the configured settings. */

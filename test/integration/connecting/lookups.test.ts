@@ -2,7 +2,9 @@ import { assert } from 'chai';
 import { Descriptor, References } from 'pip-services4-components-node';
 import type { RedisLock } from '../../../src';
 import type { LookupService } from '../../../src/errors';
+import { yieldToEventLoop } from '../../../src/util/time';
 import { assertRejects } from '../../support/assertRejects';
+import { Gate } from '../../support/eventLoop';
 import { afterTest } from '../../support/hooks';
 import { createLock } from '../../support/locks';
 import type { Settings } from '../../support/locks';
@@ -10,6 +12,7 @@ import { RedisCluster } from '../../support/RedisCluster';
 import { RedisServer } from '../../support/RedisServer';
 import { RemoteStore } from '../../support/RemoteStore';
 import { TelemetryRecorder } from '../../support/telemetry';
+import { waitFor } from '../../support/waitFor';
 
 const TOPOLOGIES = {
     standalone: {},
@@ -93,6 +96,48 @@ suite('Lookups in components that open, close and fail', () => {
         return lock;
     }
 
+    /** Returns a client that is connected to the server of `key`. */
+    async function connect(topology: Topology, settings?: Settings): Promise<RedisLock> {
+        const lock = create(topology, settings);
+        await lock.withLock(null, 'key', () => undefined);
+        return lock;
+    }
+
+    /** Breaks the client's connections, and waits until it can lock again. */
+    async function reconnect(lock: RedisLock): Promise<void> {
+        await Promise.all(servers.map(({ client }) => client.call('CLIENT', 'KILL', 'USER', 'app')));
+        await lock.withLock(null, '{key}:probe', () => undefined);
+    }
+
+    /** Makes the client start a lookup in the store, and returns a function that lets this lookup end. */
+    async function startSlowLookup(lock: RedisLock, store: RemoteStore): Promise<() => Promise<void>> {
+        const [gate, countBefore] = [new Gate(), store.lookupCount];
+        afterTest(gate.open);
+        store.beforeAnswer = () => gate.opened;
+        await reconnect(lock);
+        await waitFor(() => store.lookupCount > countBefore);
+        store.beforeAnswer = () => undefined;
+        return async () => {
+            gate.open();
+            // Each store needs one iteration of the event loop for its answer.
+            await yieldToEventLoop();
+            await yieldToEventLoop();
+        };
+    }
+
+    /** Moves a standalone client to `successor`, which has its own password. The former server keeps running. */
+    async function moveToSuccessor(lock: RedisLock): Promise<void> {
+        setAddresses([successor]);
+        await setPassword('second-secret', [successor]);
+        await primary.client.call('ACL', 'SETUSER', 'app', 'off');
+        await reconnect(lock);
+        await primary.client.call('ACL', 'SETUSER', 'app', 'on', '>second-secret');
+    }
+
+    async function closeStores(): Promise<void> {
+        for (const store of Object.values(stores)) await store.close();
+    }
+
     suite('open', () => {
         for (const topology of ['sentinel', 'cluster', 'redlock'] as const) {
             test(`names only the unresolved key of a ${topology}, although another key has several addresses`, async () => {
@@ -121,6 +166,49 @@ suite('Lookups in components that open, close and fail', () => {
                     assert.include(message, `list the ${service} above the lock and the components that use the lock`);
                 });
             }
+        }
+    });
+
+    suite('a slow lookup that a later one has overtaken', () => {
+        for (const [service] of SERVICES) {
+            test(`does not lead back to the former server, if the ${service} was slow`, async () => {
+                const lock = await connect('standalone');
+                const endSlowLookup = await startSlowLookup(lock, stores[service]);
+                await moveToSuccessor(lock);
+                await successor.client.set('key', 'another holder');
+                await endSlowLookup();
+                await closeStores();
+                await reconnect(lock);
+                assert.isNull(await lock.tryAcquire(null, 'key'));
+            });
+        }
+
+        for (const topology of ALL_TOPOLOGIES) {
+            test(`does not bring back the former password (${topology})`, async () => {
+                const lock = await connect(topology);
+                const endSlowLookup = await startSlowLookup(lock, stores['credential store']);
+                await setPassword('second-secret');
+                await reconnect(lock);
+                await endSlowLookup();
+                await closeStores();
+                await reconnect(lock);
+            });
+        }
+    });
+
+    suite('while only one of the two lookups fails', () => {
+        for (const [service] of SERVICES) {
+            test(`the client keeps both its address and its password, if the ${service} fails`, async () => {
+                const lock = await connect('standalone');
+                await stores[service].close();
+                setAddresses([successor]);
+                await setPassword('second-secret', [successor]);
+                // The first reconnect may come before the end of the lookup.
+                await reconnect(lock);
+                await reconnect(lock);
+                const { holderId } = await lock.acquire(null, 'key');
+                assert.strictEqual(await primary.client.get('key'), holderId);
+            });
         }
     });
 });

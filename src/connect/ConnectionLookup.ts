@@ -1,0 +1,48 @@
+import type { IContext, IReferences } from 'pip-services4-components-node';
+import type { Configuration } from '../config/Configuration';
+import { resolveCredentials, resolveEndpoints } from '../config/connectionConfig';
+import type { Credentials } from '../config/connectionConfig';
+import type { Endpoint } from '../config/Endpoint';
+
+type Endpoints = readonly [Endpoint, ...Endpoint[]];
+
+/** The addresses and the credentials are kept as one pair, because a new server can have a new password. */
+interface LookupResult {
+    /** A lookup that has started later has a higher number. */
+    readonly sequence: number;
+    readonly endpoints: Endpoints;
+    readonly credentials: Credentials;
+}
+
+/** Looks up the addresses and the credentials of Redis for one session, and remembers the newest result. */
+export class ConnectionLookup {
+    readonly #configuration: Configuration;
+    readonly #references: IReferences | undefined;
+    #lookupCount = 0;
+    #newest: LookupResult | undefined;
+
+    constructor(configuration: Configuration, references: IReferences | undefined) {
+        this.#configuration = configuration;
+        this.#references = references;
+    }
+
+    /**
+     * Makes a lookup, and returns the newest result. That is the result of another lookup if the other one has started
+     * later and ended first. Otherwise a slow answer could send the client back to a server that it has left, where its
+     * locks would exclude nobody.
+     *
+     * @param fixedEndpoints if given, only the credentials are looked up
+     * @throws ConfigException `NO_CONNECTION`, `NO_CREDENTIAL` or `BAD_OPTION`, or the error of a discovery service or
+     * credential store
+     */
+    async lookUp(context: IContext, fixedEndpoints?: Endpoints): Promise<LookupResult> {
+        const { parameters, settings } = this.#configuration;
+        const sequence = ++this.#lookupCount;
+        const endpoints = fixedEndpoints ?? (await resolveEndpoints(parameters, settings, this.#references, context));
+        const credentials = await resolveCredentials(parameters, settings, this.#references, context);
+        if (this.#newest === undefined || sequence > this.#newest.sequence) {
+            this.#newest = { sequence, endpoints, credentials };
+        }
+        return this.#newest;
+    }
+}
