@@ -82,7 +82,7 @@ export class ConnectionFactory {
 
     async #createDrivers(context: IContext): Promise<Driver[]> {
         const { settings } = this;
-        const { endpoints, credentials } = await this.#lookup.lookUp(context);
+        const { endpoints, credentials } = await this.#lookup.lookUpOrReuse(context);
         validateClientCertificate(settings);
 
         // Only the address of a standalone server is looked up again after a disconnect. Redlock needs a fixed set of

@@ -45,4 +45,17 @@ export class ConnectionLookup {
         }
         return this.#newest;
     }
+
+    /**
+     * Like {@link lookUp}, but if the lookup fails, returns the newest earlier result, and throws only if there is none.
+     * A release after `close` needs that result, because a container closes its stores before it closes the lock.
+     */
+    async lookUpOrReuse(context: IContext): Promise<LookupResult> {
+        try {
+            return await this.lookUp(context);
+        } catch (error) {
+            if (this.#newest === undefined) throw error;
+            return this.#newest;
+        }
+    }
 }

@@ -25,6 +25,8 @@ type Topology = keyof typeof TOPOLOGIES;
 
 const ALL_TOPOLOGIES = Object.keys(TOPOLOGIES) as Topology[];
 
+const LONG_TTL_MS = 600_000;
+
 /** Each service, with the code of the error for its empty answer. */
 const SERVICES = [
     ['discovery service', 'NO_CONNECTION'],
@@ -210,5 +212,62 @@ suite('Lookups in components that open, close and fail', () => {
                 assert.strictEqual(await primary.client.get('key'), holderId);
             });
         }
+    });
+
+    suite('after the stores and the lock have closed', () => {
+        /** Redlock returns before its slowest node has replied. */
+        function waitUntilReleased(): Promise<void> {
+            return waitFor(
+                async () => (await Promise.all(servers.map(({ client }) => client.keys('key')))).flat().length,
+                0,
+            );
+        }
+
+        for (const topology of ALL_TOPOLOGIES) {
+            test(`releaseLock uses the last password (${topology})`, async () => {
+                const lock = await connect(topology);
+                await lock.acquireLock(null, 'key', LONG_TTL_MS, 10_000);
+                await setPassword('second-secret');
+                await reconnect(lock);
+                await closeStores();
+                await lock.close(null);
+                await lock.releaseLock(null, 'key');
+                await waitUntilReleased();
+            });
+
+            test(`withLock releases its key, and returns the callback's result (${topology})`, async () => {
+                const lock = await connect(topology);
+                const result = await lock.withLock(null, 'key', { ttl: LONG_TTL_MS }, async () => {
+                    await closeStores();
+                    await lock.close(null);
+                    return 'shipped';
+                });
+                assert.strictEqual(result, 'shipped');
+                await waitUntilReleased();
+            });
+        }
+
+        for (const [failure, beforeAnswer] of Object.entries({
+            throws: () => Promise.reject(new TypeError('Cannot read properties of null')),
+            hangs: () => new Gate().opened,
+        })) {
+            test(`releaseLock uses the last address, although a closed store ${failure}`, async () => {
+                const lock = await connect('standalone', { 'options.connect_timeout': 5000 });
+                await moveToSuccessor(lock);
+                await lock.acquireLock(null, 'key', LONG_TTL_MS, 10_000);
+                await closeStores();
+                stores['discovery service'].beforeAnswer = beforeAnswer;
+                await lock.close(null);
+                await lock.releaseLock(null, 'key');
+                await waitUntilReleased();
+            });
+        }
+
+        test('a new open does not use the last address', async () => {
+            const lock = await connect('standalone');
+            await closeStores();
+            await lock.close(null);
+            await assertRejects(lock.open(null), 'NO_CONNECTION');
+        });
     });
 });
