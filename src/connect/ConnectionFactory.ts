@@ -6,6 +6,7 @@ import { badOption } from '../errors';
 import { hasUnpairedSurrogate, UNPAIRED_SURROGATE } from '../keys';
 import { hasConnections } from '../config/connectionConfig';
 import { ConnectionLookup } from './ConnectionLookup';
+import type { ConnectionWarning } from './ConnectionWarning';
 import {
     createDriver,
     createDriverLike,
@@ -39,6 +40,8 @@ interface Dependencies {
     readonly client?: IoredisClient;
     /** Passed on to each {@link RedisConnection}. */
     readonly openedDeployments?: Set<string>;
+    /** Told of each failed lookup in a discovery service or a credential store. */
+    readonly onWarning?: (warning: ConnectionWarning) => void;
 }
 
 /**
@@ -60,8 +63,8 @@ export class ConnectionFactory {
      *
      * @throws ConfigException `BAD_OPTION` if the configuration contradicts the application's client
      */
-    constructor(configuration: Configuration, { references, client, openedDeployments }: Dependencies = {}) {
-        this.#lookup = new ConnectionLookup(configuration, references);
+    constructor(configuration: Configuration, { references, client, openedDeployments, onWarning }: Dependencies = {}) {
+        this.#lookup = new ConnectionLookup(configuration, references, onWarning);
         this.#openedDeployments = openedDeployments;
         this.#client = client ?? referencedClient(configuration, references);
         this.settings = this.#client === undefined ? configuration.settings : settingsWith(this.#client, configuration);

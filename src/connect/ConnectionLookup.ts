@@ -3,6 +3,9 @@ import type { Configuration } from '../config/Configuration';
 import { resolveCredentials, resolveEndpoints } from '../config/connectionConfig';
 import type { Credentials } from '../config/connectionConfig';
 import type { Endpoint } from '../config/Endpoint';
+import { isLockError } from '../errors';
+import type { LookupService } from '../errors';
+import type { ConnectionWarning } from './ConnectionWarning';
 
 type Endpoints = readonly [Endpoint, ...Endpoint[]];
 
@@ -18,12 +21,18 @@ interface LookupResult {
 export class ConnectionLookup {
     readonly #configuration: Configuration;
     readonly #references: IReferences | undefined;
+    readonly #onWarning: ((warning: ConnectionWarning) => void) | undefined;
     #lookupCount = 0;
     #newest: LookupResult | undefined;
 
-    constructor(configuration: Configuration, references: IReferences | undefined) {
+    constructor(
+        configuration: Configuration,
+        references?: IReferences,
+        onWarning?: (warning: ConnectionWarning) => void,
+    ) {
         this.#configuration = configuration;
         this.#references = references;
+        this.#onWarning = onWarning;
     }
 
     /**
@@ -37,9 +46,18 @@ export class ConnectionLookup {
      */
     async lookUp(context: IContext, fixedEndpoints?: Endpoints): Promise<LookupResult> {
         const { parameters, settings } = this.#configuration;
+        const references = this.#references;
         const sequence = ++this.#lookupCount;
-        const endpoints = fixedEndpoints ?? (await resolveEndpoints(parameters, settings, this.#references, context));
-        const credentials = await resolveCredentials(parameters, settings, this.#references, context);
+        const endpoints =
+            fixedEndpoints ??
+            (await this.#reportIfFails(
+                'discovery service',
+                resolveEndpoints(parameters, settings, references, context),
+            ));
+        const credentials = await this.#reportIfFails(
+            'credential store',
+            resolveCredentials(parameters, settings, references, context),
+        );
         if (this.#newest === undefined || sequence > this.#newest.sequence) {
             this.#newest = { sequence, endpoints, credentials };
         }
@@ -56,6 +74,16 @@ export class ConnectionLookup {
         } catch (error) {
             if (this.#newest === undefined) throw error;
             return this.#newest;
+        }
+    }
+
+    async #reportIfFails<T>(service: LookupService, lookup: Promise<T>): Promise<T> {
+        try {
+            return await lookup;
+        } catch (error) {
+            // Report only our own codes, because the error of a store can quote a password.
+            this.#onWarning?.({ kind: 'lookup-failed', service, code: isLockError(error) ? error.code : 'UNKNOWN' });
+            throw error;
         }
     }
 }

@@ -1,3 +1,5 @@
+import type { LockErrorCode, LookupService } from '../errors';
+
 /** A problem of a connection that is only logged, and changes no state. `ConnectionObserver` has the messages. */
 export type ConnectionWarning = Readonly<
     /**
@@ -26,4 +28,6 @@ export type ConnectionWarning = Readonly<
      * such a connection, its requests may still reach the server later. Reported when each affected connection opens.
      */
     | { kind: 'reset-unavailable' }
+    /** The lookup of the addresses or of the credentials has failed. Reported for each failure. */
+    | { kind: 'lookup-failed'; service: LookupService; code: LockErrorCode | 'UNKNOWN' }
 >;

@@ -147,7 +147,11 @@ export class SessionManager {
             references: this.references,
             client: source.kind === 'client' ? source.client : undefined,
             openedDeployments: this.#openedDeployments,
+            onWarning: (warning) => session.onWarning(warning),
         });
-        return new Session(contextKey, factory.settings, telemetry, () => createStore(factory, context));
+        const session: Session = new Session(contextKey, factory.settings, telemetry, () =>
+            createStore(factory, context),
+        );
+        return session;
     }
 }

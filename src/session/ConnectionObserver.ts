@@ -20,11 +20,15 @@ const MAX_CAUSES_PER_OUTAGE = 10;
  */
 const IDLE_CLOSE_SPREAD_MS = 500;
 
+/** Each attempt to reconnect starts a lookup, so a store that keeps failing would otherwise flood the log. */
+const LOOKUP_WARNING_INTERVAL_MS = 60_000;
+
 /** What the observer needs of its `Session`. */
 interface ObservedSession {
     readonly settings: Settings;
     readonly telemetry: Telemetry;
     readonly waiters: WaiterRegistry;
+    readonly status: 'opening' | 'open' | 'draining' | 'closed';
     readonly store: LockStore | undefined;
     readonly opened: Promise<unknown>;
     onConnectionChange(): void;
@@ -39,6 +43,7 @@ export class ConnectionObserver implements StoreListener {
     /** The causes that have been logged for each ongoing outage, by address. */
     readonly #reportedCauses = new Map<string, Set<string>>();
     #lastIdleReconnect = { address: '', at: -Infinity };
+    #lastLookupWarningAt = -Infinity;
 
     constructor(session: ObservedSession) {
         this.#session = session;
@@ -134,6 +139,15 @@ export class ConnectionObserver implements StoreListener {
                     'This runtime cannot reset a TLS connection. After a network fault, a request can therefore reach Redis ' +
                     'after its rollback, and leave a lock without a holder until its TTL ends.';
                 return this.#reportIfOpened(() => telemetry.warnOnce(null, message));
+            }
+            case 'lookup-failed': {
+                // A failure to open has its own error. After `close`, the stores are expected to have closed too.
+                if (this.#session.status !== 'open') return;
+                if (monotonicNow() - this.#lastLookupWarningAt < LOOKUP_WARNING_INTERVAL_MS) return;
+                this.#lastLookupWarningAt = monotonicNow();
+                const message =
+                    'A lookup in the %s has failed (%s). The client keeps the last address and credentials of Redis.';
+                return telemetry.log('warn', null, message, warning.service, warning.code);
             }
             default:
                 return warning satisfies never;

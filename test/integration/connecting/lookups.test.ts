@@ -11,6 +11,7 @@ import type { Settings } from '../../support/locks';
 import { RedisCluster } from '../../support/RedisCluster';
 import { RedisServer } from '../../support/RedisServer';
 import { RemoteStore } from '../../support/RemoteStore';
+import { realTime, stubTime } from '../../support/stubTime';
 import { TelemetryRecorder } from '../../support/telemetry';
 import { waitFor } from '../../support/waitFor';
 
@@ -268,6 +269,83 @@ suite('Lookups in components that open, close and fail', () => {
             await closeStores();
             await lock.close(null);
             await assertRejects(lock.open(null), 'NO_CONNECTION');
+        });
+    });
+
+    suite('the warning about a failed lookup', () => {
+        const warnings = (): string[] => recorder.linesMatching(/^warn .*A lookup/);
+
+        async function assertWarnsAfterDisconnect(lock: RedisLock, text: string): Promise<void> {
+            await reconnect(lock);
+            await waitFor(() => warnings().length, 1);
+            assert.include(warnings()[0], text);
+        }
+
+        for (const topology of ALL_TOPOLOGIES) {
+            test(`names a credential store that has no answer (${topology})`, async () => {
+                const lock = await connect(topology);
+                stores['credential store'].entries.clear();
+                await assertWarnsAfterDisconnect(lock, 'credential store has failed (NO_CREDENTIAL)');
+            });
+        }
+
+        test('names a discovery service that has two addresses for a standalone server', async () => {
+            const lock = await connect('standalone');
+            setAddresses([primary, successor]);
+            await assertWarnsAfterDisconnect(lock, 'discovery service has failed (BAD_OPTION)');
+        });
+
+        for (const [service] of SERVICES) {
+            for (const [error, code] of [
+                [new SyntaxError('"first-secret" is not valid JSON'), 'UNKNOWN'],
+                [new Error('Cannot decrypt first-secret'), 'CONNECTION_FAILED'],
+            ] as const) {
+                test(`does not quote the ${error.name} of a ${service}`, async () => {
+                    const lock = await connect('standalone');
+                    stores[service].beforeAnswer = () => Promise.reject(error);
+                    await assertWarnsAfterDisconnect(lock, `${service} has failed (${code})`);
+                    assert.isEmpty(recorder.linesMatching(/secret/));
+                });
+            }
+        }
+
+        test('comes once a minute, even if lookups succeed between the failures', async () => {
+            let now = realTime.monotonicNow();
+            const lock = await connect('standalone');
+            stubTime({ monotonicNow: () => now });
+            for (const [elapsedMs, expected] of [
+                [0, 1],
+                [59_000, 1],
+                [2000, 2],
+            ] as const) {
+                now += elapsedMs;
+                await stores['credential store'].close();
+                await reconnect(lock);
+                await stores['credential store'].open();
+                await reconnect(lock);
+                assert.lengthOf(warnings(), expected);
+            }
+        });
+
+        test('is not logged for a lookup that fails after close, even if the client has opened again', async () => {
+            const lock = await connect('standalone');
+            setAddresses([]);
+            const endSlowLookup = await startSlowLookup(lock, stores['discovery service']);
+            await lock.close(null);
+            setAddresses([primary]);
+            await lock.open(null);
+            await endSlowLookup();
+            assert.isEmpty(warnings());
+        });
+
+        test('is not logged for a release after close, or for a failed open', async () => {
+            const lock = await connect('standalone');
+            await lock.acquireLock(null, 'key', LONG_TTL_MS, 10_000);
+            await closeStores();
+            await lock.close(null);
+            await lock.releaseLock(null, 'key');
+            await assertRejects(lock.open(null));
+            assert.isEmpty(warnings());
         });
     });
 });
