@@ -1,5 +1,6 @@
 ---
 # The container of examples/inventory-service. Components are opened and closed from top to bottom.
+# The discovery service and the credential store therefore come first, and the lock comes last.
 
 - descriptor: "pip-services:logger:console:default:1.0"
   level: {{LOG_LEVEL}}{{#unless LOG_LEVEL}}info{{/unless}}

@@ -45,6 +45,18 @@ suite('Documentation', () => {
         assert.include(blocksOf('docs/toolkit.md', 'ts'), `// closeOnSignal.ts\n${handler}`);
     });
 
+    test('lists the stores first and the lock last in every YAML file', () => {
+        const files = [read('config/config.yml'), ...PAGES.flatMap((page) => blocksOf(page, 'yaml'))];
+        for (const yaml of files.filter((file) => file.includes(':lock:'))) {
+            const types = [...yaml.matchAll(/descriptor: "[^:]+:([^:]+)/g)]
+                .map(([, type]) => type)
+                .filter((type) => type !== 'logger');
+            const stores = types.filter((type) => type === 'discovery' || type === 'credential-store');
+            assert.deepEqual(types.slice(0, stores.length), stores, yaml);
+            assert.strictEqual(types.at(-1), 'lock', yaml);
+        }
+    });
+
     test('shows only valid lock configurations', () => {
         const directory = mkdtempSync(join(tmpdir(), 'docs-yaml-'));
         afterTest(() => rmSync(directory, { recursive: true }));
