@@ -10,12 +10,13 @@ import { ConfigurableDiscovery } from '../../examples/inventory-service/Configur
 import { DefaultRedisLockFactory } from '../../src';
 import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
+import { RemoteStore } from '../support/RemoteStore';
 import { waitFor } from '../support/waitFor';
 import { blocksOf } from './pages';
 
 const context = Context.fromTraceId('docs');
 
-function createContainer(yaml: string): Container {
+function createContainer(yaml: string, { host, port }: RedisServer): Container {
     const directory = mkdtempSync(join(tmpdir(), 'docs-yaml-'));
     afterTest(() => rmSync(directory, { recursive: true }));
     const path = join(directory, 'config.yml');
@@ -24,7 +25,12 @@ function createContainer(yaml: string): Container {
     const factory = new Factory();
     factory.register(new Descriptor('shop', '*', '*', '*', '1.0'), () => ({}));
     factory.register(new Descriptor('pip-services', 'endpoint', '*', '*', '1.0'), () => ({}));
-    factory.registerAsType(new Descriptor('pip-services', 'discovery', '*', '*', '1.0'), ConfigurableDiscovery);
+    factory.registerAsType(new Descriptor('pip-services', 'discovery', 'memory', '*', '1.0'), ConfigurableDiscovery);
+    for (const type of ['discovery', 'credential-store']) {
+        const store = new RemoteStore();
+        store.entries.set('redis-address', [{ host, port }]).set('redis-login', [{}]);
+        factory.register(new Descriptor('pip-services', type, 'hashicorp-vault', '*', '1.0'), () => store);
+    }
 
     const container = new Container('shop');
     container.addFactory(factory);
@@ -63,7 +69,7 @@ suite('Container configurations', () => {
             test(`number ${index + 1} of ${page} logs an outage`, async () => {
                 const redis = await RedisServer.start();
                 const output = captureConsole();
-                const container = createContainer(await pointTo(redis, yaml));
+                const container = createContainer(await pointTo(redis, yaml), redis);
                 await container.open(context);
                 afterTest(() => container.close(context));
                 assert.include(output(), 'Connected to Redis');

@@ -26,7 +26,9 @@ const SNIPPETS = BLOCKS.filter((block) => !FILE_HEADER.test(block));
 const SERVICES = ['main.ts', 'discovery.ts'];
 
 /** The lines that the toolkit page tells its reader to add to the end of a service. */
-const [SHUTDOWN_LINES = ''] = blocksOf('docs/toolkit.md', 'typescript');
+const [SHUTDOWN_LINES = ''] = blocksOf('docs/toolkit.md', 'typescript').filter((block) =>
+    block.includes('closeOnSignal'),
+);
 
 /** Follows the code of a service, and sends it SIGTERM once it has charged the order. */
 const RUN_SERVICE = `
@@ -218,7 +220,7 @@ suite('Packed package', function () {
             project.write(name, text.replaceAll('localhost', server.host).replaceAll('6379', String(server.port)));
 
         const [, config = ''] = blocksOf('README.md', 'yaml');
-        const [configWithDiscovery = '', configWithHttp = ''] = blocksOf('docs/toolkit.md', 'yaml');
+        const [configWithDiscovery = '', , configWithHttp = ''] = blocksOf('docs/toolkit.md', 'yaml');
         write('config/config.yml', [config]);
         write('config/discovery.yml', [configWithDiscovery]);
         write('config/orders.yml', [configWithHttp]);
