@@ -59,6 +59,9 @@ export interface Lease extends IContext, AsyncDisposable {
      * - `CLOSED`: the component is closing.
      * - `LOCK_ABORTED`: the lease has been released, or the leader has resigned.
      *
+     * Each read of this property checks the lease's deadline. If the event loop is blocked past that deadline, a signal
+     * that you have read earlier aborts only when the event loop runs again. So read `lease.signal` for each step.
+     *
      * If a response or a stream uses this signal, finish reading it before the release, which would cancel it.
      */
     readonly signal: AbortSignal;

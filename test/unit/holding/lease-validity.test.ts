@@ -55,6 +55,19 @@ suite('A lease ends before its keys can have another holder', () => {
         }
     });
 
+    for (const [limit, options] of Object.entries({
+        ttl: { ttl: TTL_MS / 2 },
+        renewDeadline: { renewDeadline: TTL_MS / 2 },
+        maxHoldTime: { maxHoldTime: TTL_MS / 2 },
+    })) {
+        test(`a later read of the signal notices that its ${limit} has passed, before any timer runs`, async () => {
+            const lease = await lock.acquire(null, 'key', options);
+            assert.isFalse(lease.signal.aborted);
+            elapsedMs += TTL_MS / 2 + 1;
+            assert.propertyVal(lease.signal.reason, 'code', 'LOCK_LOST');
+        });
+    }
+
     test('a renewal counts from its request, not from its reply', async () => {
         const lease = await lock.acquire(null, 'key');
         elapsedMs += 5000;
