@@ -6,7 +6,7 @@ import { Warehouse } from './Warehouse';
 export interface DeploymentOptions {
     readonly replicas: number;
     /** Which lock the replicas use. `'null'` selects the toolkit's `NullLock`, which excludes nobody. */
-    readonly lockKind: 'redis' | 'null';
+    readonly lockKind: 'redis' | 'memory' | 'null';
     readonly lockTtl: number;
 }
 

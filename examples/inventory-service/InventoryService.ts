@@ -4,6 +4,9 @@ import type { ConfigParams, IConfigurable, IContext, IReferenceable, IReferences
 import type { ILock } from 'pip-services4-redis-lock-node';
 import { WarehouseClient } from './WarehouseClient';
 
+/** Limits the wait with any implementation of `ILock`. It equals the retry budget in config/config.yml. */
+const LOCK_TIMEOUT_MS = 5000;
+
 /**
  * Sells items without overselling, however many replicas run. It depends on `ILock` only and knows nothing of Redis.
  *
@@ -38,9 +41,7 @@ export class InventoryService implements IConfigurable, IReferenceable {
      */
     async placeOrder(context: IContext, sku: string): Promise<number> {
         const key = `stock:${sku}`;
-        // Without a timeout, RedisLock waits for its retry budget, which config/config.yml sets. The toolkit's own locks
-        // have no such budget, and need a timeout here.
-        await this.#lock.acquireLock(context, key, this.#lockTtl);
+        await this.#lock.acquireLock(context, key, this.#lockTtl, LOCK_TIMEOUT_MS);
         try {
             // acquireLock does not renew the lock, so cancel the work well before the lock expires.
             const signal = AbortSignal.timeout(Math.floor(this.#lockTtl / 2));

@@ -16,9 +16,10 @@ export interface ILock {
     /**
      * Acquires a lock, waiting for it if necessary.
      *
+     * @param timeout how long to wait. It is required, because the toolkit's `MemoryLock` would wait without a limit.
      * @throws ConflictException `LOCK_TIMEOUT`
      */
-    acquireLock(context: LockContext, key: string, ttl: number, timeout?: number): Promise<void>;
+    acquireLock(context: LockContext, key: string, ttl: number, timeout: number): Promise<void>;
 
     /** Releases the lock that was acquired with the same context. Does nothing if there is none. */
     releaseLock(context: LockContext, key: string): Promise<void>;

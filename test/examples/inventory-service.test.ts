@@ -68,6 +68,17 @@ suite('Inventory service example', () => {
         assert.isTrue(sale.isExact);
     });
 
+    test("limits the wait on the toolkit's MemoryLock too", async () => {
+        const [deployment] = await deploy(1, 'memory');
+        const [replica] = deployment.replicas as [Replica];
+        const resume = stallReads(deployment);
+        const firstOrder = replica.order();
+        await waitFor(() => deployment.warehouse.accesses.length, 1);
+        assert.deepEqual(await replica.order(), { status: 409, code: 'LOCK_TIMEOUT' });
+        resume();
+        await firstOrder;
+    });
+
     suite('graceful shutdown', () => {
         /** Signals a replica while an order holds the lock, and lets the order continue once shutdown has begun. */
         async function shutDownDuringOrder(signal: NodeJS.Signals, client: 'waits' | 'disconnects') {
