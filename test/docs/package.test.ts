@@ -40,6 +40,12 @@ console.log = (message: string) => {
 };
 `;
 
+/** Precedes `container.run` in the README's service, as the toolkit page tells its reader. */
+const ADD_MEMORY_LOCK = `
+import { memoryLockFactory } from './memoryLockFactory.js';
+container.addFactory(memoryLockFactory);
+`;
+
 /** Sends SIGTERM to an HTTP server that is streaming a response that never ends. */
 const RUN_HTTP_SERVER = `
 import { createServer, get } from 'node:http';
@@ -224,6 +230,9 @@ suite('Packed package', function () {
         write('config/config.yml', [config]);
         write('config/discovery.yml', [configWithDiscovery]);
         write('config/orders.yml', [configWithHttp]);
+        write('config/memory.yml', [config.replace(':lock:redis:', ':lock:memory:')]);
+        const [service = ''] = blocksOf('README.md', 'ts');
+        write('withoutRedis.ts', [service.replace('container.run', `${ADD_MEMORY_LOCK}container.run`) + RUN_SERVICE]);
         write('introduction.mjs', blocksOf('README.md', 'js'));
         for (const block of BLOCKS) {
             const [, name] = FILE_HEADER.exec(block) ?? [];
@@ -325,6 +334,15 @@ suite('Packed package', function () {
 
             test('runs the container service of the README', () => {
                 assert.include(project.node('out/main.js'), 'Charging order 42\n');
+            });
+
+            test("runs the README's service without Redis, with the toolkit page's factory", async () => {
+                const callsBefore = await server.scriptCalls();
+                assert.include(
+                    project.node('out/withoutRedis.js', '--config', 'config/memory.yml'),
+                    'Charging order 42\n',
+                );
+                assert.strictEqual(await server.scriptCalls(), callsBefore);
             });
 
             test("runs the toolkit page's service through discovery", () => {
