@@ -131,13 +131,14 @@ for (const [framework, createApp] of [
             assert.deepEqual(outcomes, ['LOCK_TIMEOUT']);
         });
 
-        test('answers with 500 if the work completes after the lock has been lost', async () => {
+        test('saves nothing, and answers with 500, if the order is loaded after the lock has been lost', async () => {
             work = (signal) => {
                 store.loseLock(KEY);
                 return waitFor(() => signal.aborted);
             };
             assert.include(await responseTo(post()), { status: 500 });
             assert.deepEqual(outcomes, ['LOCK_LOST']);
+            assert.isEmpty(savedOrder.items);
         });
 
         test('serves POST requests that have to wait after their body has been read', async () => {
