@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { assert } from 'chai';
 import express from 'express';
+import type { RequestHandler } from 'express';
 import { fastify } from 'fastify';
 import type { RedisLock } from '../../src';
 import { errorCode } from '../../src/errors';
@@ -31,7 +32,10 @@ async function onExpress(scope: object, middleware: Middleware): Promise<Server>
     // In any other environment, Express prints the errors of its routes.
     const app = express().set('env', 'test');
     app.use((_request, response, next) => void middleware(response).then(() => next()));
-    await addRoute('express.json()', { ...scope, app, express });
+    // Express 4 ignores the promise of a handler, so hide that promise from Express 5 too.
+    const post = (path: string, parseBody: RequestHandler, handler: RequestHandler): unknown =>
+        app.post(path, parseBody, (request, response, next) => void handler(request, response, next));
+    await addRoute('express.json()', { ...scope, app: { post }, express });
     return createServer(app);
 }
 
