@@ -2,6 +2,7 @@
 import { EventEmitter, once } from 'node:events';
 import { createServer, request as httpRequest } from 'node:http';
 import type { ClientRequest, IncomingMessage, Server, ServerResponse } from 'node:http';
+import { connect } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { assert } from 'chai';
@@ -12,6 +13,7 @@ import type { RedisLock } from '../../src';
 import { errorCode } from '../../src/errors';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { yieldToEventLoop } from '../../src/util/time';
+import { Gate } from '../support/eventLoop';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
 import { isLocked, waitForWaiters } from '../support/lockState';
@@ -190,3 +192,31 @@ for (const [framework, createApp] of [
         });
     });
 }
+
+suite('The recipe that locks an HTTP route, under HTTP/2', () => {
+    for (const moment of ['before the handler starts', 'while it waits']) {
+        test(`cancels the call of a client that leaves ${moment}`, async () => {
+            const lock = await openLock({}, new MemoryStore());
+            await lock.acquire(null, KEY);
+            const app = fastify({ http2: true });
+            const arrival = new Gate();
+            app.addHook('preHandler', async (_request, reply) => {
+                arrival.open();
+                if (moment === 'before the handler starts') await once(reply.raw, 'close');
+            });
+            const failure = new Promise(
+                (resolve) => void app.addHook('onError', async (_request, _reply, error) => resolve(error)),
+            );
+            await addRoute('reply.raw', { lock, app });
+            const session = connect(await app.listen({ host: '127.0.0.1', port: 0 }));
+            afterTest(() => app.close());
+            afterTest(() => session.destroy());
+
+            session.request({ ':method': 'POST', ':path': '/orders/42/items' }).end();
+            await arrival.opened;
+            if (moment === 'while it waits') await waitForWaiters(lock, KEY, 1);
+            session.destroy();
+            assert.strictEqual(errorCode(await failure), 'LOCK_ABORTED');
+        });
+    }
+});
