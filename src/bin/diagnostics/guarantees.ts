@@ -7,6 +7,9 @@ import { error, ok, warning } from './Finding';
 import type { Verdict } from './Finding';
 import type { Observations, PrimaryObservation } from './observe';
 
+const FORMER_PRIMARY_DEFINITION =
+    'A former primary is a server that has already been the primary since it last started.';
+
 /**
  * Follows each advice to set `options.replicas`. INFO shows only the connected replicas, so the true number may be
  * higher than the one that these checks see.
@@ -15,7 +18,8 @@ const REPLICAS_CAVEATS =
     'Count every replica that can be promoted, including those that are down. ' +
     'The option turns on a grace period, which no TTL may exceed, and locking stops while a replica is down. ' +
     'A replica that is promoted for the first time may grant locks alone. ' +
-    'But if a crash promotes a former primary, all locking stops until the crashed server is back.';
+    'But if a crash promotes a former primary, all locking stops until the crashed server is back. ' +
+    FORMER_PRIMARY_DEFINITION;
 
 export function checkRestart({ settings, primaries }: Observations): Verdict[] {
     if (primaries.length === 0) return [];
@@ -109,7 +113,8 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected < required) {
         return warning(
             `${state} but options.replicas is ${required}, so it normally grants no locks. ` +
-                'A newly promoted replica may grant them, but a former primary that is promoted again waits for every replica.',
+                'A newly promoted replica may grant them, but a former primary that is promoted again waits for every replica. ' +
+                FORMER_PRIMARY_DEFINITION,
             'Restore the missing replicas, or lower options.replicas if they were removed on purpose.',
         );
     }

@@ -74,7 +74,10 @@ suite('Doctor checks', () => {
         ] as const) {
             test(`names the costs of options.replicas if ${situation}`, () => {
                 const report = judge('failover', options, ...infos);
-                assert.match(report, /grace period, which no TTL may exceed.*former primary, all locking stops/);
+                assert.match(
+                    report,
+                    /grace period, which no TTL may exceed.*former primary, all locking stops.*since it last started/,
+                );
             });
         }
 
@@ -102,7 +105,10 @@ suite('Doctor checks', () => {
 
         test('says that a promoted former primary needs all its replicas', () => {
             const report = judge('failover', { 'options.replicas': 2 }, withReplicas(1));
-            assert.match(report, /^warning: .*a former primary that is promoted again waits for every replica/);
+            assert.match(
+                report,
+                /^warning: .*a former primary that is promoted again waits for every replica.*since it last started/,
+            );
         });
 
         test('counts the Redlock nodes that may fail', () => {
