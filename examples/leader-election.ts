@@ -29,13 +29,13 @@ class Scheduler extends EventEmitter implements IReferenceable, IOpenable {
 
     async open(context: IContext): Promise<void> {
         // campaign returns immediately, so a follower does not hold up the start of its container.
-        this.#election = this.#lock?.campaign(context, 'scheduler', async ({ signal }) => {
+        this.#election = this.#lock?.campaign(context, 'scheduler', async (lease) => {
             console.log(`${this.name} is the leader`);
             try {
                 // The signal aborts when this replica resigns or loses the lock.
-                while (!signal.aborted) {
+                while (!lease.signal.aborted) {
                     await this.#runJob();
-                    await sleep(JOB_INTERVAL_MS, undefined, { signal });
+                    await sleep(JOB_INTERVAL_MS, undefined, { signal: lease.signal });
                 }
             } finally {
                 console.log(`${this.name} stepped down`);

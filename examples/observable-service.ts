@@ -38,9 +38,9 @@ lock.setLogger(console);
 lock.addListener(openTelemetry({ attributes: ([key]) => ({ 'lock.kind': key?.split(':')[0] }) }));
 
 // The leader: one replica at a time delivers the outbox. The sleeps in this file stand in for real work.
-const election = lock.campaign(null, 'outbox', async ({ signal }) => {
+const election = lock.campaign(null, 'outbox', async (lease) => {
     console.log('Delivering the outbox');
-    while (!signal.aborted) await sleep(1000, undefined, { signal });
+    while (!lease.signal.aborted) await sleep(1000, undefined, { signal: lease.signal });
 });
 
 /** The transfer: both accounts are locked together, so transfers in opposite directions cannot deadlock. */

@@ -35,10 +35,10 @@ export type ElectedCallback = (lease: Lease) => void | Cleanup | Promise<void | 
  * @example
  * ```ts
  * async open(context) {
- *     this.election = this.lock.campaign(context, 'scheduler', async ({ signal }) => {
- *         while (!signal.aborted) {
- *             await this.runDueJobs(signal);
- *             await sleep(1000, undefined, { signal }); // setTimeout of node:timers/promises
+ *     this.election = this.lock.campaign(context, 'scheduler', async (lease) => {
+ *         while (!lease.signal.aborted) {
+ *             await this.runDueJobs(lease.signal);
+ *             await sleep(1000, undefined, { signal: lease.signal }); // setTimeout of node:timers/promises
  *         }
  *     });
  * }

@@ -2,9 +2,11 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
-import type { Election, RedisLock } from '../../src';
+import type { Election, Lease, RedisLock } from '../../src';
+import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
+import { realTime, stubTime } from '../support/stubTime';
 import { waitFor } from '../support/waitFor';
 import { blocksOf } from './pages';
 import { recipeWith, runRecipe } from './runRecipe';
@@ -118,4 +120,23 @@ suite('The recipe for several loops', () => {
         assert.strictEqual(holdersAtEnd, 1);
         assert.include(errors[0], 'The job failed.');
     });
+});
+
+suite('A leader that is paused past its lease while it sleeps', () => {
+    for (const key of ['scheduler', 'background-jobs']) {
+        test(`starts no further job in the recipe for "${key}"`, async () => {
+            let pausedMs = 0;
+            stubTime({ monotonicNow: () => realTime.monotonicNow() + pausedMs });
+            const lease = await (await openLock({}, new MemoryStore())).acquire(null, key);
+            const worker = { runDueJobs: async () => assert.strictEqual(pausedMs, 0, 'A job started after the pause') };
+            const campaign = (_context: null, _key: string, _options: object, lead: (lease: Lease) => unknown) =>
+                lead(lease);
+            // The sleep ends before the lease's own timer runs, as it does if it was due first.
+            const pause = async (): Promise<void> => void (pausedMs += lease.ttl);
+            const [open] = recipeWith(`campaign(context, '${key}'`).split('// In its close():');
+            const scope = { lock: { campaign }, context: null, sleep: pause, scheduler: worker, outbox: worker };
+            await runRecipe(`${open} await election;`, scope);
+            assert.isFalse(lease.isHeld());
+        });
+    }
 });
