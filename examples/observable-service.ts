@@ -17,7 +17,7 @@ import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-ho
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
 import { BasicTracerProvider, ConsoleSpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base';
-import { isLockError, isTransientError, RedisLock } from 'pip-services4-redis-lock-node';
+import { isLockError, isTransientError, RedisLock, RunningWork } from 'pip-services4-redis-lock-node';
 import { openTelemetry } from 'pip-services4-redis-lock-node/opentelemetry';
 
 const REPORT_INTERVAL_MS = Number(process.env['REPORT_INTERVAL_MS'] ?? 60_000);
@@ -100,16 +100,14 @@ function statusOf(error: unknown): number {
 }
 
 /** The requests that are still working. The server does not wait for a request whose client has left. */
-const runningRequests = new Set<Promise<void>>();
+const runningRequests = new RunningWork();
 
 const server = createServer((request, response) => {
     // During shutdown, each response closes its connection. A busy keep-alive connection would keep the server open.
     const respond = (status: number): void =>
         void response.writeHead(status, server.listening ? {} : { connection: 'close' }).end();
     if (request.url === '/metrics') return prometheus.getMetricsRequestHandler(request, response);
-    const running = route(request, response).catch(statusOf).then(respond);
-    runningRequests.add(running);
-    void running.finally(() => runningRequests.delete(running));
+    void runningRequests.run(() => route(request, response).catch(statusOf).then(respond));
 });
 
 const sockets = new Set<Socket>();
@@ -129,7 +127,7 @@ async function main(): Promise<void> {
     for (const socket of sockets) if (socket.bytesRead === 0) socket.destroy();
     await Promise.all([once(server.close(), 'close'), reports, election.resign()]);
     // The server has closed, so no further request can start.
-    await Promise.allSettled(runningRequests);
+    await runningRequests.close();
     await lock.close(null);
 }
 

@@ -4,7 +4,7 @@ import { request } from 'node:http';
 import type { ClientRequest, Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setImmediate } from 'node:timers/promises';
-import { RedisLock } from 'pip-services4-redis-lock-node';
+import { RedisLock, RunningWork } from 'pip-services4-redis-lock-node';
 
 interface Closable {
     close(...args: never[]): Promise<void>;
@@ -22,9 +22,9 @@ function onClose(prototype: Closable, listener: () => void): void {
     };
 }
 
-/** Takes the recipe's `RunningWork` class. From now on, a lock client prints a line when it starts to close. */
-export function observeShutdown(runningWork: { readonly prototype: Closable }): void {
-    shutdownWaits = new Promise((resolve) => onClose(runningWork.prototype, resolve));
+/** From now on, a lock client prints a line when it starts to close. */
+export function observeShutdown(): void {
+    shutdownWaits = new Promise((resolve) => onClose(RunningWork.prototype, resolve));
     onClose(RedisLock.prototype, () => console.log('Closing the lock'));
 }
 

@@ -106,9 +106,8 @@ const INTERRUPT_CONTROLLER = `
 import { HttpEndpoint } from 'pip-services4-http-node';
 import { RedisLock } from 'pip-services4-redis-lock-node';
 import { observeShutdown, sendRequest } from './interruptedWork.js';
-import { RunningWork } from './RunningWork.js';
 
-observeShutdown(RunningWork);
+observeShutdown();
 const { open } = HttpEndpoint.prototype;
 HttpEndpoint.prototype.open = async function (context) {
     await open.call(this, context);
@@ -128,9 +127,8 @@ const INTERRUPT_SCHEDULED_JOB = `
 import { lockProvider } from './AppLock.js';
 import { observeShutdown } from './interruptedWork.js';
 import { ReportJob } from './ReportJob.js';
-import { RunningWork } from './RunningWork.js';
 
-observeShutdown(RunningWork);
+observeShutdown();
 void lockProvider.useFactory().then((lock) => {
     const job = new ReportJob(lock);
     const fire = () => job.sendReport().catch((error: Error) => console.log(error.message));
@@ -160,13 +158,13 @@ void lockProvider.useFactory().then(async (lock) => {
 });
 `;
 
-/** Precedes the Express recipe, which imports `RunningWork`. */
+/** Precedes the Express recipe. */
 const INTERRUPT_ROUTE = `
 import { createServer } from 'node:http';
 import { lockProvider } from './AppLock.js';
 import { observeShutdown, sendRequest, sleep } from './interruptedWork.js';
 
-observeShutdown(RunningWork);
+observeShutdown();
 const lock = await lockProvider.useFactory();
 const payments = { refund: () => sleep().then(() => console.log('Refunded')) };
 const server = createServer();
