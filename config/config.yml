@@ -40,6 +40,6 @@
   {{/if}}
   options:
     # acquireLock waits for at most retries × retry_timeout, here 5 s. A shutdown lets each request finish, so this
-    # wait and the work, which may take half of lock_ttl, must together fit into the 25 s that closeOnSignal.ts allows.
+    # wait and the work, which may take half of lock_ttl, must together fit into the 25 s that the container allows.
     retry_timeout: 100
     retries: 50

@@ -1,8 +1,7 @@
 /** One replica of the inventory service. The container reads `config/config.yml`, or the file given with `--config`. */
 import { Descriptor, Factory } from 'pip-services4-components-node';
-import { ProcessContainer } from 'pip-services4-container-node';
 import { DefaultRedisLockFactory } from 'pip-services4-redis-lock-node';
-import { closeOnSignal } from './closeOnSignal';
+import { GracefulProcessContainer } from 'pip-services4-redis-lock-node/container';
 import { ConfigurableDiscovery } from './ConfigurableDiscovery';
 import { InventoryEndpoint } from './InventoryEndpoint';
 import { InventoryService } from './InventoryService';
@@ -13,8 +12,7 @@ factory.registerAsType(new Descriptor('inventory', 'service', 'default', '*', '1
 // The factory that was added last takes precedence, so this replaces the toolkit's MemoryDiscovery.
 factory.registerAsType(new Descriptor('pip-services', 'discovery', 'memory', '*', '1.0'), ConfigurableDiscovery);
 
-const container = new ProcessContainer('inventory', 'Sells items without overselling');
+const container = new GracefulProcessContainer('inventory', 'Sells items without overselling');
 container.addFactory(factory);
 container.addFactory(new DefaultRedisLockFactory());
 container.run(process.argv);
-closeOnSignal(container);

@@ -13,6 +13,7 @@ const EXPORTS = new Map(
         ([, names = '', module = '']) => names.split(',').map((name) => [name.trim(), readDeclarations(module)]),
     ),
 );
+EXPORTS.set('GracefulProcessContainer', readDeclarations('container/GracefulProcessContainer'));
 
 /** Follows re-exports, so that the result contains the declarations themselves. */
 function readDeclarations(module: string): string {

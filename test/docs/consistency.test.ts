@@ -40,9 +40,9 @@ suite('Documentation', () => {
         assert.deepEqual(brokenLinks, []);
     });
 
-    test("shows the example service's shutdown handler unchanged", () => {
-        const handler = read('examples/inventory-service/closeOnSignal.ts');
-        assert.include(blocksOf('docs/toolkit.md', 'ts'), `// closeOnSignal.ts\n${handler}`);
+    test("lets the README's service wait for longer than the lock of a crashed predecessor lasts", () => {
+        const [, ttl, timeout] = /\{ ttl: (\d+), timeout: (\d+) \}/.exec(blocksOf('README.md', 'ts').join()) ?? [];
+        assert.isAbove(Number(timeout), Number(ttl));
     });
 
     test('lists the stores first and the lock last in every YAML file', () => {

@@ -23,22 +23,26 @@ const IMPORT = /^import .*\n/gm;
 const BLOCKS = PAGES.flatMap((page) => blocksOf(page, 'ts'));
 const SNIPPETS = BLOCKS.filter((block) => !FILE_HEADER.test(block));
 
-const SERVICES = ['main.ts', 'discovery.ts'];
+/** Follows the code of the README's service, whose work then sends SIGTERM. */
+const INTERRUPT_SERVICE = `
+import { observeShutdown } from './interruptedWork.js';
 
-/** The lines that the toolkit page tells its reader to add to the end of a service. */
-const [SHUTDOWN_LINES = ''] = blocksOf('docs/toolkit.md', 'typescript').filter((block) =>
-    block.includes('closeOnSignal'),
-);
+observeShutdown();
+`;
 
-/** Follows the code of a service, and sends it SIGTERM once it has charged the order. */
-const RUN_SERVICE = `
-${SHUTDOWN_LINES}
+/** Follows the code of a service that locks in its `open`, and sends it SIGTERM once it has started. */
+const STOP_SERVICE = `
 const { log } = console;
 console.log = (message: string) => {
     log(message);
-    if (message.startsWith('Charging')) process.kill(process.pid, 'SIGTERM');
+    if (message.includes('Container shop started')) process.kill(process.pid, 'SIGTERM');
 };
 `;
+
+const SERVICE_ENDINGS: Readonly<Record<string, string>> = {
+    'main.ts': INTERRUPT_SERVICE,
+    'discovery.ts': STOP_SERVICE,
+};
 
 /** Precedes `container.run` in the README's service, as the toolkit page tells its reader. */
 const ADD_MEMORY_LOCK = `
@@ -80,20 +84,18 @@ void lockProvider.useFactory().then((lock) => {
 /** Closes the toolkit's endpoint, twice, and then the lock client, as a container would. */
 const RUN_HTTP_ENDPOINT_UNDER_LOAD = `
 import { Descriptor } from 'pip-services4-components-node';
-import type { ProcessContainer } from 'pip-services4-container-node';
 import type { HttpEndpoint } from 'pip-services4-http-node';
 import { lockProvider } from './AppLock.js';
-import { closeOnSignal } from './closeOnSignal.js';
 import { drainingHttpFactory } from './drainingHttpFactory.js';
 import { signalUnderLoad } from './keepAliveLoad.js';
 
 const endpoint: HttpEndpoint = drainingHttpFactory.create(Descriptor.fromString('pip-services:endpoint:http:default:1.0'));
 void lockProvider.useFactory().then(async (lock) => {
     await endpoint.open(null);
-    async function close(_context: unknown): Promise<void> {
+    process.on('SIGTERM', async () => {
         for (const component of [endpoint, endpoint, lock]) await component.close(null);
-    }
-    closeOnSignal({ close } as ProcessContainer);
+        process.exit(0);
+    });
     await signalUnderLoad(endpoint.getServer().server, lock);
 });
 `;
@@ -179,7 +181,7 @@ const app = {
 
 const REPORT_OPTIONAL_MODULES = `
 process.on('exit', () => {
-    for (const path of Object.keys(require.cache)) if (path.includes('@opentelemetry')) console.log(path);
+    for (const path of Object.keys(require.cache)) if (/@opentelemetry|pip-services4-container-node/.test(path)) console.log(path);
 });
 `;
 
@@ -229,13 +231,16 @@ suite('Packed package', function () {
         write('config/discovery.yml', [configWithDiscovery]);
         write('config/orders.yml', [configWithHttp]);
         write('config/memory.yml', [config.replace(':lock:redis:', ':lock:memory:')]);
-        const [service = ''] = blocksOf('README.md', 'ts');
-        write('withoutRedis.ts', [service.replace('container.run', `${ADD_MEMORY_LOCK}container.run`) + RUN_SERVICE]);
         write('introduction.mjs', blocksOf('README.md', 'js'));
         for (const block of BLOCKS) {
             const [, name] = FILE_HEADER.exec(block) ?? [];
-            const code = block.replace(SLEEP_IMPORT, "import { sleep } from './interruptedWork.js';");
-            if (name !== undefined) write(name, [SERVICES.includes(name) ? code + RUN_SERVICE : code]);
+            if (name === undefined) continue;
+            const code =
+                block.replace(SLEEP_IMPORT, "import { sleep } from './interruptedWork.js';") +
+                (SERVICE_ENDINGS[name] ?? '');
+            write(name, [code]);
+            if (name === 'main.ts')
+                write('withoutRedis.ts', [code.replace('container.run', `${ADD_MEMORY_LOCK}container.run`)]);
         }
         for (const [index, snippet] of SNIPPETS.entries()) write(`snippet${index}.ts`, [snippetToModule(snippet)]);
         project.write('fixtures.ts', read('test/docs/fixtures.ts'));
@@ -308,7 +313,7 @@ suite('Packed package', function () {
         }
     });
 
-    test("runs the README's first example, without loading the optional OpenTelemetry API", () => {
+    test("runs the README's first example, without loading an optional peer dependency", () => {
         project.write('reportOptional.cjs', REPORT_OPTIONAL_MODULES);
         assert.match(
             project.node('--require', './reportOptional.cjs', 'introduction.mjs'),
@@ -330,8 +335,9 @@ suite('Packed package', function () {
                 assert.include(project.node('out/runSnippets.js'), 'All snippets have run.');
             });
 
-            test('runs the container service of the README', () => {
-                assert.include(project.node('out/main.js'), 'Charging order 42\n');
+            test("the README's service finishes its job after SIGTERM, and frees its key", async () => {
+                assert.include(project.node('out/main.js'), 'Charged order 42\nClosing the lock\n');
+                assert.deepEqual(await server.client.keys('*'), []);
             });
 
             test("runs the README's service without Redis, with the toolkit page's factory", async () => {
