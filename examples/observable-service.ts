@@ -114,7 +114,8 @@ const sockets = new Set<Socket>();
 server.on('connection', (socket) => sockets.add(socket.on('close', () => sockets.delete(socket))));
 
 async function main(): Promise<void> {
-    const terminated = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
+    // The listeners must stay during the shutdown, because one Ctrl-C can arrive twice under `npm start`.
+    const terminated = new Promise((resolve) => process.on('SIGTERM', resolve).on('SIGINT', resolve));
     const shutdown = new AbortController();
     const reports = sendReports(shutdown.signal);
     await once(server.listen(Number(process.env['PORT'] ?? 8080), process.env['HOST'] ?? '127.0.0.1'), 'listening');

@@ -83,7 +83,7 @@ export interface Election {
      *
      * Do not await `resign` inside the callback, because each would wait for the other. Use `lease.release()` there.
      *
-     * It is bound to its election, so it can be passed on, as in `process.once('SIGTERM', election.resign)`.
+     * It is bound to its election, so it can be passed on, as in `process.on('SIGTERM', election.resign)`.
      */
     readonly resign: () => Promise<void>;
 }

@@ -41,6 +41,8 @@ export async function sleep(_duration?: number, _value?: undefined, options?: { 
     client?.destroy();
     process.kill(process.pid, 'SIGTERM');
     await shutdownWaits;
+    // A repeated signal must not end the shutdown.
+    process.kill(process.pid, 'SIGTERM');
     await setImmediate();
     options?.signal.throwIfAborted();
     if (process.argv.includes('--fail')) throw new Error('The work failed.');

@@ -134,6 +134,8 @@ observeShutdown();
 void lockProvider.useFactory().then((lock) => {
     const job = new ReportJob(lock);
     const fire = () => job.sendReport().catch((error: Error) => console.log(error.message));
+    // The recipe ignores every signal after the first.
+    process.on('SIGTERM', () => undefined);
     process.once('SIGTERM', async () => {
         const destroyed = job.onModuleDestroy();
         void fire();

@@ -1,4 +1,7 @@
-/** Preloaded into the observable service. It keeps the work of a transfer from starting until SIGTERM has arrived. */
+/**
+ * Preloaded into the observable service. It keeps the work of a transfer from starting until SIGTERM has arrived, and
+ * then repeats that signal.
+ */
 import { once } from 'node:events';
 import timers from 'node:timers/promises';
 import { trace } from '@opentelemetry/api';
@@ -14,6 +17,9 @@ timers.setTimeout = async (duration, value, options) => {
         const terminated = once(process, 'SIGTERM');
         console.log('Transferring');
         await terminated;
+        // A repeated signal must not end the shutdown.
+        await timers.setImmediate();
+        process.kill(process.pid, 'SIGTERM');
     }
     return sleep(duration, value, options);
 };

@@ -69,7 +69,7 @@ suite('The observable service', () => {
         assert.isBelow(Number(timeout()), 500);
     });
 
-    test('finishes a transfer whose client has left before it closes the lock client, but waits for no silent connection', async () => {
+    test('finishes a transfer whose client has left despite a repeated signal, but waits for no silent connection', async () => {
         const { redis, service, url, output } = await startService('--require', join(__dirname, 'delayTransfer.js'));
         await connectSilently(url);
         const client = request(`${url}/transfers/7/9`, { method: 'POST', agent: false });
