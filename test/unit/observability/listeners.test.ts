@@ -83,7 +83,7 @@ suite('A listener', () => {
             for (const key of ['a', 'b']) await lock.acquireLock(null, key, 30_000, 0);
             await lock.close(null);
             assert.deepEqual(keysLoggedWith('Closing with 2 locks'), ['a', 'b']);
-            assert.deepEqual(keysLoggedWith('Closed the connection'), []);
+            assert.deepEqual(keysLoggedWith('Closed the in-memory lock'), []);
         });
     });
 
@@ -187,7 +187,7 @@ suite('A plain logger', () => {
         lock.setLogger(console);
         await lock.withLock(null, 'key', () => undefined);
         await lock.close(null);
-        assert.deepEqual(lines, ['info Closed the connection to Redis']);
+        assert.deepEqual(lines, ['info Closed the in-memory lock']);
     });
 
     test('that is passed in the wrong place causes an error that names the right one', () => {
