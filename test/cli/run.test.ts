@@ -133,6 +133,13 @@ suite('redis-lock run', () => {
         assert.include(await cli.result(), { stdout: '', exitCode: 76 });
     });
 
+    test('terminates the command if the lock expires while the command is being started', async () => {
+        const env = { NODE_OPTIONS: `--require ${JSON.stringify(require.resolve('./freezeDuringSpawn'))}` };
+        const command = ['sh', '-c', 'sleep 60; echo survived'];
+        const cli = new Cli(['run', 'frozen', ...SHORT_TTL, '--', ...command], { uri: uriOf(server), env });
+        assert.include(await cli.result(), { stdout: '', exitCode: 76 });
+    });
+
     test('leaves a daemon running if the command completes normally', async () => {
         const daemon = 'while kill -0 $PPID 2>/dev/null; do sleep 0.05; done; echo survived';
         const { stdout } = await run('daemon', '--', 'sh', '-c', `(${daemon}) &`).result();
