@@ -62,6 +62,9 @@ export interface Lease extends IContext, AsyncDisposable {
      * Each read of this property checks the lease's deadline. If the event loop is blocked past that deadline, a signal
      * that you have read earlier aborts only when the event loop runs again. So read `lease.signal` for each step.
      *
+     * To add a listener, read the signal once, check `aborted`, and listen on that same object. The read itself can
+     * abort the signal, so `await once(lease.signal, 'abort')` can hang.
+     *
      * If a response or a stream uses this signal, finish reading it before the release, which would cancel it.
      */
     readonly signal: AbortSignal;
