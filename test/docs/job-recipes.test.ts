@@ -160,13 +160,24 @@ suite('Job recipes', () => {
         });
     });
 
+    function remind(sendReminder: () => unknown, now = '2030-01-01T09:00:00Z'): Promise<unknown> {
+        const code = recipeWith('sendReminder').replace('new Date()', 'new Date(now)');
+        return runRecipe(code, { lock, context: null, mailer: { sendReminder }, now });
+    }
+
     test('a reminder is sent by the retry of a failed attempt, and not again after that', async () => {
-        const remind = (sendReminder: () => unknown): Promise<unknown> =>
-            runRecipe(recipeWith('sendReminder'), { lock, context: null, mailer: { sendReminder } });
         await assertFails(remind(fail));
         await remind(() => runs++);
         await remind(() => runs++);
         assert.strictEqual(runs, 1);
+    });
+
+    test("a daily reminder is sent once on each day, although yesterday's key has not expired yet", async () => {
+        const sent: string[] = [];
+        for (const time of ['01T09:00:01', '01T23:59:59', '02T09:00:00', '02T09:00:01', '03T08:59:59']) {
+            await remind(() => sent.push(time), `2030-01-${time}Z`);
+        }
+        assert.deepEqual(sent, ['01T09:00:01', '02T09:00:00', '03T08:59:59']);
     });
 
     suite('a queued job', () => {
