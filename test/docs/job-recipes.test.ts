@@ -1,5 +1,6 @@
 /** Runs the recipes for jobs as printed, as plain JavaScript. */
 import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import { RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
@@ -158,6 +159,25 @@ suite('Job recipes', () => {
             await lock.close(null);
             await assertRejects(run(lock, Infinity), 'CLOSED');
         });
+    });
+
+    test('a loop over tenants runs each job once, although the second host is more than minHoldTime behind', async () => {
+        const code = recipeWith('of tenants').replace(
+            /minHoldTime: \d+, timeout: \d+/,
+            'minHoldTime: 300, timeout: 100',
+        );
+        const tenants = [1, 2, 3, 4, 5, 6, 7, 8];
+        const sent: number[] = [];
+        const [firstHost, secondHost] = [await openLock(redis.settings), await openLock(redis.settings)];
+        const tick = (host: RedisLock): Promise<unknown> => {
+            const send = async ({ tenant }: { tenant: number }): Promise<void> => {
+                sent.push(tenant);
+                if (host === firstHost && tenant === 8) await sleep(400).then(() => tick(secondHost));
+            };
+            return runRecipe(code, { lock: host, context: null, tenants, reports: { send } });
+        };
+        await tick(firstHost);
+        assert.deepEqual(sent, tenants);
     });
 
     function remind(sendReminder: () => unknown, now = '2030-01-01T09:00:00Z'): Promise<unknown> {
