@@ -127,7 +127,10 @@ export interface Lease extends IContext, AsyncDisposable {
      */
     readonly release: () => Promise<boolean>;
 
-    /** Releases the lease at the end of an `await using` block. */
+    /**
+     * Releases the lease at the end of an `await using` block. In that block, write `return await work()`. A plain
+     * `return work()` releases the lease before the work has ended.
+     */
     readonly [Symbol.asyncDispose]: () => Promise<void>;
 }
 
