@@ -10,8 +10,9 @@ import type { Telemetry } from '../observability/Telemetry';
 import { parseHolderId } from '../store/holderId';
 import { wallClockNow } from '../util/time';
 
-const NESTING_HINT =
-    'The holder is this process. If this call is nested inside that lock, pass its lease as the context. ' +
+const OWN_HOLDER_HINT =
+    'The holder is this process. It may have released the lock already, if minHoldTime still keeps the key. ' +
+    'If this call is nested inside that lock, pass its lease as the context. ' +
     'acquireLock returns no lease, so with that method, lock the key only in the outer call.';
 
 const OVERRUNS: Record<Overrun, string> = {
@@ -29,7 +30,7 @@ const OVERRUNS: Record<Overrun, string> = {
 export function explainTimeout(request: AcquireRequest, contention: Contention, clientIds: readonly string[]): string {
     if (contention.overrun) return OVERRUNS[contention.overrun];
     const description = describeWait(contention);
-    return mayBeNested(request, contention, clientIds) ? `${description} ${NESTING_HINT}` : description;
+    return mayBeNested(request, contention, clientIds) ? `${description} ${OWN_HOLDER_HINT}` : description;
 }
 
 /**

@@ -64,6 +64,11 @@ for (const storeName of ['Redis', 'MemoryStore']) {
             assert.match(recorder.lines.join('\n'), /One holder kept it .* requested the lock \d+ ms ago/);
         });
 
+        test('names minHoldTime beside nesting, for a key that this process has released', async () => {
+            await lock.withLock(null, 'key', { minHoldTime: 600_000 }, () => undefined);
+            assert.match(await timeOut('key', async () => undefined), /minHoldTime still keeps the key.* nested/);
+        });
+
         test('says that the key changed hands, and suggests neither nesting nor a slow holder', async () => {
             const holder = await lock.acquire(null, 'key');
             const [next] = await enqueue(2);
