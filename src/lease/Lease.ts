@@ -52,8 +52,8 @@ export interface Lease extends IContext, AsyncDisposable {
     readonly fencingToken: number;
 
     /**
-     * Aborts when the critical section must stop. Pass it to the work that runs under the lock. `signal.reason.code`
-     * says why:
+     * Aborts when the critical section must stop. Pass it to the work that runs under the lock, but to a write only if
+     * that write is atomic. `signal.reason.code` says why the signal has aborted:
      *
      * - `LOCK_LOST`: the lease has expired or been lost.
      * - `CLOSED`: the component is closing.
