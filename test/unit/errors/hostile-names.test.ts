@@ -85,7 +85,7 @@ const ERRORS: readonly (readonly [title: string, names: readonly string[], creat
     [
         'the target of the last of too many redirections',
         HOSTILE_WORDS,
-        (host) => new Error(`Too many Cluster redirections. Last error: ReplyError: ASK 3999 ${host}:6379`),
+        (host) => failures.redirectionLimitError(reply(`ASK 3999 ${host}:6379`)),
     ],
     ['a host that DNS does not know', HOSTILE_WORDS, (host) => new Error(`getaddrinfo EAI_AGAIN ${host}`)],
     ['a missing socket', HOSTILE_PHRASES, (path) => new Error(`connect ENOENT /run/${path}/redis.sock`)],
