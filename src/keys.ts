@@ -1,6 +1,8 @@
 import { omittedContextHint } from './context';
 import type { LockContext } from './context';
 import { badArgument, formatKeys, formatValue } from './errors';
+import { isNonEmpty } from './util/NonEmptyArray';
+import type { NonEmptyArray } from './util/NonEmptyArray';
 
 /** One lock key, or several that are acquired together: all or none. */
 export type LockKeys = string | readonly string[];
@@ -59,9 +61,9 @@ export function rejectStringifiedObject(key: string): void {
  *
  * @throws BadRequestException `BAD_ARGUMENT`
  */
-export function normalizeKeys(context: LockContext, keys: LockKeys): readonly string[] {
+export function normalizeKeys(context: LockContext, keys: LockKeys): NonEmptyArray<string> {
     const distinct = Array.isArray(keys) ? [...new Set<string>(keys)] : [keys as string];
-    if (distinct.length === 0) throw badArgument('key', 'must not be an empty array.');
+    if (!isNonEmpty(distinct)) throw badArgument('key', 'must not be an empty array.');
     for (const key of distinct) validateKey(context, key);
     return distinct;
 }

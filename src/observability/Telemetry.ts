@@ -18,6 +18,7 @@ import type {
 import { loggerListener } from './PlainLogger';
 import type { PlainLogger } from './PlainLogger';
 import { ToolkitListener } from './ToolkitListener';
+import type { NonEmptyArray } from '../util/NonEmptyArray';
 import { outsideCallerContext } from '../util/asyncContext';
 import { monotonicNow, startTimer } from '../util/time';
 
@@ -292,7 +293,7 @@ export class Telemetry {
 
     // Elections
 
-    candidacyBegan(election: object, [key = '']: readonly string[]): void {
+    candidacyBegan(election: object, [key]: NonEmptyArray<string>): void {
         this.#electionKeys.set(election, key);
         this.#publishElections();
     }
