@@ -4,16 +4,16 @@ import { scriptKeysFor } from '../../../src/store/redis/auxiliaryKeys';
 import { POLL_INTERVAL_MS } from '../../../src/store/LockStore';
 import { ACQUIRE, RELEASE } from '../../../src/store/redis/scripts';
 import { assertRejects } from '../../support/assertRejects';
-import { collectGarbage } from '../../support/heap';
+import { heapUsedAfterGc } from '../../support/heap';
 import { afterTest } from '../../support/hooks';
 import { LockProcess } from '../../support/LockProcess';
 import { openLock } from '../../support/locks';
 import type { Settings } from '../../support/locks';
+import { testInOwnProcess } from '../../support/ownProcess';
 import { acquiredKey, queueKey, standbyKey } from '../../support/redisKeys';
 import { RedisServer } from '../../support/RedisServer';
 import { realTime, stubTime } from '../../support/stubTime';
 import { TcpProxy } from '../../support/TcpProxy';
-import { isInCurrentTest } from '../../support/testScope';
 import { waitFor } from '../../support/waitFor';
 
 const HOUR = 3_600_000;
@@ -54,19 +54,23 @@ suite('Handoff', () => {
     }
 
     /** Queues a first waiter, and keeps its standby from expiring. */
-    async function standBy(client: Pick<RedisLock, 'acquire'>, options: AcquireOptions = {}): Promise<Standby> {
-        const lease = client.acquire(null, 'key', options);
+    async function standBy(
+        client: Pick<RedisLock, 'acquire'>,
+        options: AcquireOptions = {},
+        key = 'key',
+    ): Promise<Standby> {
+        const lease = client.acquire(null, key, options);
         lease.catch(() => undefined);
-        await waitFor(() => redis.client.zcard(queueKey('key')), 1);
-        const [holderId = ''] = await redis.client.zrange(queueKey('key'), '0', '0');
+        await waitFor(() => redis.client.zcard(queueKey(key)), 1);
+        const [holderId = ''] = await redis.client.zrange(queueKey(key), '0', '0');
         const channel = `redis-lock:${holderId.replace(/:[^:]*$/, '')}`;
         await waitFor(async () => {
-            const isStandingBy = (await redis.client.pexpire(standbyKey('key'), HOUR)) === 1;
+            const isStandingBy = (await redis.client.pexpire(standbyKey(key), HOUR)) === 1;
             // The standby has expired before a busy machine could extend it, so let the waiter poll again.
             if (!isStandingBy) await redis.client.publish(channel, holderId);
             return isStandingBy;
         });
-        const [nonce = ''] = String(await redis.client.get(standbyKey('key'))).split(' ');
+        const [nonce = ''] = String(await redis.client.get(standbyKey(key))).split(' ');
         return { lease, nonce, holderId, channel };
     }
 
@@ -248,30 +252,38 @@ suite('Handoff', () => {
         assert.deepEqual(messages, ['', holderId]);
     });
 
+    const releaseFirst = (key: string): Promise<unknown> => {
+        const keys = scriptKeysFor(key);
+        return redis.client.evalsha(RELEASE.sha, keys.length, ...keys, first.holderId);
+    };
+
     for (const [ending, end] of [
-        ['is handed the lock', () => first.release()],
-        ['claims a reservation', () => redis.client.del(standbyKey('key')).then(() => first.release())],
-        ['gives up', async (controller: AbortController) => controller.abort()],
+        ['is handed the lock', releaseFirst],
+        ['claims a reservation', (key: string) => redis.client.del(standbyKey(key)).then(() => releaseFirst(key))],
+        ['gives up', async (_key: string, controller: AbortController) => controller.abort()],
     ] as const) {
-        test(`the client retains nothing of the polls of a waiter that ${ending}`, async () => {
-            const polls: WeakRef<object>[] = [];
-            /* oxlint-disable typescript/unbound-method, no-extend-native -- the store's map of polls is private */
-            const { set } = Map.prototype;
-            Map.prototype.set = function (key: unknown, value: { nonce?: string } | undefined) {
-                if (value?.nonce !== undefined && isInCurrentTest()) polls.push(new WeakRef(value));
-                return set.call(this, key, value);
+        testInOwnProcess(`the client retains nothing of the polls of a waiter that ${ending}`, async () => {
+            /** What the client remembers of a poll includes its key, so long keys make a leak visible. */
+            const KEY_LENGTH = 65_000;
+            const WAITER_COUNT = 60;
+            const heapAfterWaits = async (round: string): Promise<number> => {
+                for (let index = 0; index < WAITER_COUNT; index++) {
+                    const key = `${round}:${index}:`.padEnd(KEY_LENGTH, 'x');
+                    await redis.client.set(key, first.holderId, 'PX', HOUR);
+                    const controller = new AbortController();
+                    // The lease is never released, because a release would clean up too, and so hide a leak.
+                    const { lease } = await standBy(rival, { signal: controller.signal, autoRenew: false }, key);
+                    await end(key, controller);
+                    await lease.catch(() => undefined);
+                }
+                // The client remembers the keys of its last 1,000 releases, so replace those with short keys.
+                await Promise.all(
+                    Array.from({ length: 1000 }, (_, index) => rival.withLock(null, `${index}`, () => undefined)),
+                );
+                return heapUsedAfterGc();
             };
-            afterTest(() => (Map.prototype.set = set));
-            /* oxlint-enable typescript/unbound-method, no-extend-native */
-            const controller = new AbortController();
-            const { lease } = await standBy(rival, { signal: controller.signal });
-            await end(controller);
-            await lease.catch(() => undefined);
-            assert.isNotEmpty(polls);
-            await waitFor(() => {
-                collectGarbage();
-                return polls.every((poll) => poll.deref() === undefined);
-            });
+            const before = await heapAfterWaits('warm-up');
+            assert.isBelow((await heapAfterWaits('measured')) - before, (WAITER_COUNT * KEY_LENGTH) / 2);
         });
     }
 
