@@ -14,7 +14,7 @@ suite('GracefulProcessContainer', () => {
 
     setup(async () => (redis = await RedisServer.start()));
 
-    /** Starts shutdownService.ts, and waits until it works under its lock. */
+    /** Starts shutdownService.ts, and waits until its work has begun. */
     async function startService(scenario: Scenario = {}) {
         const config = writeConfig(
             JSON.stringify(
@@ -114,6 +114,12 @@ suite('GracefulProcessContainer', () => {
         const service = await startService({ worksInOpen: true });
         service.child.kill('SIGTERM');
         await assertLeavesLockToExpire(service, 0);
+    });
+
+    test('ends at SIGTERM even if a component blocks the event loop as it is created', async () => {
+        const { child, closed } = await startService({ blocksInSetReferences: true });
+        child.kill('SIGTERM');
+        assert.deepEqual(await closed, [null, 'SIGTERM']);
     });
 
     test('closes again after it has been reopened', async () => {

@@ -18,6 +18,7 @@ export interface Scenario {
     readonly closesItself?: boolean;
     /** Whether the application adds SIGINT listeners at several moments. */
     readonly listens?: boolean;
+    readonly blocksInSetReferences?: boolean;
     readonly worksInOpen?: boolean;
     readonly failsToClose?: boolean;
     readonly shutdownTimeout?: number;
@@ -37,6 +38,10 @@ class Job {
     setReferences(references: IReferences): void {
         this.#lock = references.getOneRequired(new Descriptor('*', 'lock', '*', '*', '1.0'));
         listen('a component');
+        if (scenario.blocksInSetReferences) {
+            console.log('Working');
+            blockEventLoop(Infinity);
+        }
     }
 
     async open(): Promise<void> {
