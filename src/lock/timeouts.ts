@@ -11,7 +11,8 @@ import { parseHolderId } from '../store/holderId';
 import { wallClockNow } from '../util/time';
 
 const OWN_HOLDER_HINT =
-    'The holder is this process. It may have released the lock already, if minHoldTime still keeps the key. ' +
+    'The holder is this process. ' +
+    'Either it still holds the lock, or it has released the lock and minHoldTime still keeps the key. ' +
     'If this call is nested inside that lock, pass its lease as the context. ' +
     'acquireLock returns no lease, so with that method, lock the key only in the outer call.';
 
