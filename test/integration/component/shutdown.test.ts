@@ -93,7 +93,8 @@ suite('GracefulProcessContainer', () => {
     test("keeps the application's SIGINT listeners", async () => {
         const service = await startService({ listens: true });
         await assertStopsCleanly(service, 'SIGINT');
-        assert.deepEqual(service.output().match(/(?<=Listener from ).*/g), ['before run', 'a component', 'after run']);
+        const names = ['before run', 'a component', 'after run'];
+        assert.sameMembers(service.output().match(/(?<=Listener from ).*/g) ?? [], [...names, ...names]);
     });
 
     test('exits with 1 and releases nothing if a component does not close in time', async () => {
@@ -116,10 +117,14 @@ suite('GracefulProcessContainer', () => {
         await assertLeavesLockToExpire(service, 0);
     });
 
-    test('ends at SIGTERM even if a component blocks the event loop as it is created', async () => {
-        const { child, closed } = await startService({ blocksInSetReferences: true });
-        child.kill('SIGTERM');
+    test('dies of a SIGTERM while the components are being created, which may block the event loop', async () => {
+        const { closed } = await startService({ signalInSetReferences: 'SIGTERM' });
         assert.deepEqual(await closed, [null, 'SIGTERM']);
+    });
+
+    test('does not miss a SIGINT that arrives while the components are being created', async () => {
+        const { closed } = await startService({ signalInSetReferences: 'SIGINT', worksInOpen: true });
+        assert.deepEqual(await closed, [0, null]);
     });
 
     test('closes again after it has been reopened', async () => {

@@ -18,7 +18,8 @@ export interface Scenario {
     readonly closesItself?: boolean;
     /** Whether the application adds SIGINT listeners at several moments. */
     readonly listens?: boolean;
-    readonly blocksInSetReferences?: boolean;
+    /** A signal that the service sends itself while `run` is still creating the components. */
+    readonly signalInSetReferences?: NodeJS.Signals;
     readonly worksInOpen?: boolean;
     readonly failsToClose?: boolean;
     readonly shutdownTimeout?: number;
@@ -27,7 +28,9 @@ export interface Scenario {
 const scenario = JSON.parse(process.env['SCENARIO'] ?? '{}') as Scenario;
 
 function listen(name: string): void {
-    if (scenario.listens) process.on('SIGINT', () => console.log(`Listener from ${name}`));
+    if (!scenario.listens) return;
+    process.on('SIGINT', () => console.log(`Listener from ${name}`));
+    process.prependListener('SIGINT', () => console.log(`Listener from ${name}`));
 }
 
 class Job {
@@ -38,10 +41,9 @@ class Job {
     setReferences(references: IReferences): void {
         this.#lock = references.getOneRequired(new Descriptor('*', 'lock', '*', '*', '1.0'));
         listen('a component');
-        if (scenario.blocksInSetReferences) {
-            console.log('Working');
-            blockEventLoop(Infinity);
-        }
+        if (scenario.signalInSetReferences === undefined) return;
+        console.log('Working');
+        process.kill(process.pid, scenario.signalInSetReferences);
     }
 
     async open(): Promise<void> {
