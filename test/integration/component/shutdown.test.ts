@@ -14,22 +14,14 @@ suite('GracefulProcessContainer', () => {
 
     setup(async () => (redis = await RedisServer.start()));
 
-    /** Starts shutdownService.ts, and waits until its work has begun. */
-    async function startService(scenario: Scenario = {}) {
-        const config = writeConfig(
-            JSON.stringify(
-                [
-                    { descriptor: 'pip-services:logger:console:default:1.0' },
-                    { descriptor: 'test:job:default:default:1.0' },
-                    {
-                        descriptor: 'pip-services:lock:redis:default:1.0',
-                        connection: { host: redis.host, port: redis.port },
-                    },
-                ],
-                null,
-                2,
-            ),
-        );
+    /** Starts shutdownService.ts with its components in the given order, and waits until its work has begun. */
+    async function startService(scenario: Scenario = {}, order = ['lock', 'database', 'job']) {
+        const components = order.map((type, index) => ({
+            descriptor: `test:${type}:default:${index}:1.0`,
+            ...(type === 'lock' ? redis.settings : {}),
+        }));
+        const logger = { descriptor: 'pip-services:logger:console:default:1.0' };
+        const config = writeConfig(JSON.stringify([logger, ...components], null, 2));
         const env = { ...process.env, SCENARIO: JSON.stringify(scenario) };
         const child = spawn(process.execPath, [require.resolve('./shutdownService'), '--config', config], { env });
         const closed = once(child, 'close');
@@ -57,6 +49,41 @@ suite('GracefulProcessContainer', () => {
         assert.deepEqual(await closed, [exitCode, null], output());
         assert.notInclude(output(), 'Finished');
         assert.isAbove(await redis.client.pttl('job'), 0);
+    }
+
+    /** Returns the components that have begun to close, in that order. */
+    function closingOrder({ output }: Service): string[] {
+        return output().match(/(?<=^Closing the ).*/gm) ?? [];
+    }
+
+    for (const order of [
+        ['lock', 'database', 'job'],
+        ['database', 'lock', 'job'],
+        ['database', 'job', 'lock'],
+        ['database', 'lock', 'job', 'lock'],
+    ]) {
+        test(`closes from bottom to top, but every lock last, if the file lists ${order.join(', ')}`, async () => {
+            const service = await startService({}, order);
+            await waitFor(() => service.output().includes('Container test started'));
+            await assertStopsCleanly(service, 'SIGTERM');
+            assert.deepEqual(closingOrder(service), ['job', 'database', ...order.filter((type) => type === 'lock')]);
+        });
+    }
+
+    test('unsets the references of each component once, after all components have closed', async () => {
+        const service = await startService();
+        await assertStopsCleanly(service, 'SIGTERM');
+        const steps = service.output().match(/^(Closing the lock|Unlinking .*)/gm);
+        assert.deepEqual(steps, ['Closing the lock', 'Unlinking the database', 'Unlinking the job']);
+    });
+
+    for (const crash of ['an uncaught exception', 'process.exit'] as const) {
+        test(`lets no component begin to close after ${crash}`, async () => {
+            const service = await startService({ crash });
+            service.child.kill('SIGUSR2');
+            await assertLeavesLockToExpire(service, 1);
+            assert.isEmpty(closingOrder(service));
+        });
     }
 
     for (const signal of ['SIGTERM', 'SIGINT'] as const) {
@@ -109,12 +136,14 @@ suite('GracefulProcessContainer', () => {
         service.child.kill('SIGTERM');
         await assertLeavesLockToExpire(service, 1);
         assert.include(service.output(), 'The job cannot close.');
+        assert.deepEqual(closingOrder(service), ['job']);
     });
 
     test('exits at once and releases nothing if the signal arrives during the start', async () => {
         const service = await startService({ worksInOpen: true });
         service.child.kill('SIGTERM');
         await assertLeavesLockToExpire(service, 0);
+        assert.isEmpty(closingOrder(service));
     });
 
     test('dies of a SIGTERM while the components are being created, which may block the event loop', async () => {

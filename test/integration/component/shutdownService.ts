@@ -1,13 +1,12 @@
 /*
- * The service that shutdown.test.ts stops. Its component works under the lock `job` until standard input ends. The
- * environment variable SCENARIO has a `Scenario` in JSON.
+ * The service that shutdown.test.ts stops. Its job works under the lock `job` until standard input ends, and then
+ * writes to a database. The environment variable SCENARIO has a `Scenario` in JSON.
  */
 import { once } from 'node:events';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { Context, Descriptor, Factory } from 'pip-services4-components-node';
-import type { IReferences } from 'pip-services4-components-node';
-import { DefaultRedisLockFactory, RunningWork } from '../../../src';
-import type { RedisLock } from '../../../src';
+import type { IContext, IReferences } from 'pip-services4-components-node';
+import { RedisLock, RunningWork } from '../../../src';
 import { GracefulProcessContainer } from '../../../src/container/GracefulProcessContainer';
 import { blockEventLoop } from '../../support/eventLoop';
 
@@ -20,6 +19,8 @@ export interface Scenario {
     readonly listens?: boolean;
     /** A signal that the service sends itself while `run` is still creating the components. */
     readonly signalInSetReferences?: NodeJS.Signals;
+    /** How the service ends abruptly when it gets SIGUSR2. */
+    readonly crash?: 'an uncaught exception' | 'process.exit';
     readonly worksInOpen?: boolean;
     readonly failsToClose?: boolean;
     readonly shutdownTimeout?: number;
@@ -33,32 +34,73 @@ function listen(name: string): void {
     process.prependListener('SIGINT', () => console.log(`Listener from ${name}`));
 }
 
+class ObservedLock extends RedisLock {
+    override close(context: IContext): Promise<void> {
+        console.log('Closing the lock');
+        return super.close(context);
+    }
+}
+
+/** Like a real connection, it takes time to open and to close, and works only in between. */
+class Database {
+    #isOpen = false;
+
+    unsetReferences(): void {
+        console.log('Unlinking the database');
+    }
+
+    async open(): Promise<void> {
+        await setImmediate();
+        this.#isOpen = true;
+    }
+
+    async close(): Promise<void> {
+        console.log('Closing the database');
+        this.#isOpen = false;
+        await setImmediate();
+    }
+
+    async query(): Promise<void> {
+        await setImmediate();
+        if (!this.#isOpen) throw new Error('The database is not open.');
+    }
+}
+
 class Job {
     readonly #work = new RunningWork();
     #lock!: RedisLock;
+    #database!: Database;
     #isOpen = false;
 
     setReferences(references: IReferences): void {
         this.#lock = references.getOneRequired(new Descriptor('*', 'lock', '*', '*', '1.0'));
+        this.#database = references.getOneRequired(new Descriptor('test', 'database', '*', '*', '1.0'));
         listen('a component');
         if (scenario.signalInSetReferences === undefined) return;
         console.log('Working');
         process.kill(process.pid, scenario.signalInSetReferences);
     }
 
+    unsetReferences(): void {
+        console.log('Unlinking the job');
+    }
+
     async open(): Promise<void> {
+        await this.#database.query();
         this.#isOpen = true;
         const working = this.#work.run(async () => {
             // Unlike a callback of `withLock`, this work loses its lock at once if the lock client closes.
             await using lease = await this.#lock.acquire(null, 'job', { ttl: 600_000 });
             console.log('Working');
             await once(process.stdin.resume(), 'end');
+            await this.#database.query();
             console.log(`Finished ${lease.isHeld() ? 'under' : 'without'} the lock`);
         });
         if (scenario.worksInOpen) await working;
     }
 
     async close(): Promise<void> {
+        console.log('Closing the job');
         // Like the toolkit's components, it returns at once from a second call.
         if (!this.#isOpen) return;
         this.#isOpen = false;
@@ -75,12 +117,17 @@ class Job {
 
 const factory = new Factory();
 factory.registerAsType(new Descriptor('test', 'job', '*', '*', '1.0'), Job);
+factory.registerAsType(new Descriptor('test', 'database', '*', '*', '1.0'), Database);
+factory.registerAsType(new Descriptor('test', 'lock', '*', '*', '1.0'), ObservedLock);
 
 const container = new GracefulProcessContainer('test');
 container.addFactory(factory);
-container.addFactory(new DefaultRedisLockFactory());
 container.shutdownTimeout = scenario.shutdownTimeout ?? 600_000;
 if (scenario.closesItself) process.on('SIGTERM', () => void container.close(Context.fromTraceId('application')));
+process.on('SIGUSR2', () => {
+    if (scenario.crash === 'an uncaught exception') throw new Error('The service has crashed.');
+    if (scenario.crash === 'process.exit') process.exit(1);
+});
 listen('before run');
 container.run(process.argv);
 listen('after run');
