@@ -96,6 +96,16 @@ suite('GracefulProcessContainer', () => {
         });
     }
 
+    for (const interrupt of ['before', 'after'] as const) {
+        test(`completes the shutdown if SIGINT is handled ${interrupt} a write into a closed pipe`, async () => {
+            const { child, closed } = await startService({ interrupt });
+            await Promise.all([child.stdout, child.stderr].map((stream) => once(stream.destroy(), 'close')));
+            child.stdin.end();
+            assert.deepEqual(await closed, [0, null]);
+            assert.strictEqual(await redis.client.dbsize(), 0);
+        });
+    }
+
     test('ignores a duplicate SIGINT that a blocked event loop has delayed', async () => {
         await assertStopsCleanly(await startService({ repeat: { signal: 'SIGINT', thenBlockFor: 1500 } }), 'SIGINT');
     });

@@ -21,6 +21,8 @@ export interface Scenario {
     readonly signalInSetReferences?: NodeJS.Signals;
     /** How the service ends abruptly when it gets SIGUSR2. */
     readonly crash?: 'an uncaught exception' | 'process.exit';
+    /** When the service gets SIGINT, relative to some lines that the job logs after standard input has ended. */
+    readonly interrupt?: 'before' | 'after';
     readonly worksInOpen?: boolean;
     readonly failsToClose?: boolean;
     readonly shutdownTimeout?: number;
@@ -32,6 +34,17 @@ function listen(name: string): void {
     if (!scenario.listens) return;
     process.on('SIGINT', () => console.log(`Listener from ${name}`));
     process.prependListener('SIGINT', () => console.log(`Listener from ${name}`));
+}
+
+async function logAndInterrupt(): Promise<void> {
+    if (scenario.interrupt === 'before') process.kill(process.pid, 'SIGINT');
+    // The console hides the first failure of each stream, so one line is not enough.
+    for (let line = 0; line < 5; line++) {
+        console.log('Still working');
+        console.error('Still working');
+        await setImmediate();
+    }
+    if (scenario.interrupt === 'after') process.kill(process.pid, 'SIGINT');
 }
 
 class ObservedLock extends RedisLock {
@@ -93,6 +106,7 @@ class Job {
             await using lease = await this.#lock.acquire(null, 'job', { ttl: 600_000 });
             console.log('Working');
             await once(process.stdin.resume(), 'end');
+            if (scenario.interrupt !== undefined) await logAndInterrupt();
             await this.#database.query();
             console.log(`Finished ${lease.isHeld() ? 'under' : 'without'} the lock`);
         });
