@@ -1,5 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { inspect } from 'node:util';
+import { serialize } from 'node:v8';
 import { assert } from 'chai';
 import { ConfigParams, Context } from 'pip-services4-components-node';
 import { GracefulProcessContainer } from '../../../src/container/GracefulProcessContainer';
@@ -14,25 +16,31 @@ suite('GracefulProcessContainer', () => {
 
     setup(async () => (redis = await RedisServer.start()));
 
-    /** Starts shutdownService.ts with its components in the given order, and waits until its work has begun. */
-    async function startService(scenario: Scenario = {}, order = ['lock', 'database', 'job']) {
+    /** Starts shutdownService.ts with its components in the given order. */
+    function spawnService(scenario: Scenario, order = ['lock', 'database', 'job']) {
         const components = order.map((type, index) => ({
             descriptor: `test:${type}:default:${index}:1.0`,
             ...(type === 'lock' ? redis.settings : {}),
         }));
         const logger = { descriptor: 'pip-services:logger:console:default:1.0' };
         const config = writeConfig(JSON.stringify([logger, ...components], null, 2));
-        const env = { ...process.env, SCENARIO: JSON.stringify(scenario) };
+        const env = { ...process.env, SCENARIO: serialize(scenario).toString('base64') };
         const child = spawn(process.execPath, [require.resolve('./shutdownService'), '--config', config], { env });
         const closed = once(child, 'close');
         afterTest(() => child.kill('SIGKILL') && closed);
         let output = '';
         for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (output += String(chunk)));
-        await waitFor(() => output.includes('Working'), undefined, 60_000);
         return { child, closed, output: () => output };
     }
 
-    type Service = Awaited<ReturnType<typeof startService>>;
+    type Service = ReturnType<typeof spawnService>;
+
+    /** Starts the service, and waits until its work has begun. */
+    async function startService(scenario: Scenario = {}, order?: string[]): Promise<Service> {
+        const service = spawnService(scenario, order);
+        await waitFor(() => service.output().includes('Working'), undefined, 60_000);
+        return service;
+    }
 
     /** Sends a signal, and lets the work end only when the shutdown is waiting for it. */
     async function assertStopsCleanly({ child, closed, output }: Service, signal: NodeJS.Signals): Promise<void> {
@@ -175,6 +183,22 @@ suite('GracefulProcessContainer', () => {
             await container.close(context);
             assert.isFalse(container.isOpen());
         }
+    });
+
+    for (const shutdownTimeout of [NaN, undefined, 0, -1, '30s']) {
+        test(`refuses to start with a shutdownTimeout of ${inspect(shutdownTimeout)}`, async () => {
+            const { closed, output } = spawnService({ shutdownTimeout });
+            assert.deepEqual(await closed, [1, null]);
+            assert.include(output(), 'BAD_OPTION');
+            const message = `shutdownTimeout must be a positive number of milliseconds or Infinity, not ${inspect(shutdownTimeout)}.`;
+            assert.include(output(), message);
+        });
+    }
+
+    test('waits for the work with a shutdownTimeout of Infinity', async () => {
+        // The delay of the second signal makes the shutdown outlast a timer that has overflowed, which fires after 1 ms.
+        const service = await startService({ shutdownTimeout: Infinity, repeat: { signal: 'SIGTERM', after: 50 } });
+        await assertStopsCleanly(service, 'SIGTERM');
     });
 
     test('allows 25 s for the shutdown by default', () => {

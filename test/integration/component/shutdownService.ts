@@ -1,9 +1,11 @@
 /*
  * The service that shutdown.test.ts stops. Its job works under the lock `job` until standard input ends, and then
- * writes to a database. The environment variable SCENARIO has a `Scenario` in JSON.
+ * writes to a database. The environment variable SCENARIO has a `Scenario`. It is serialized by `node:v8`, because
+ * JSON has no NaN or Infinity.
  */
 import { once } from 'node:events';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
+import { deserialize } from 'node:v8';
 import { Context, Descriptor, Factory } from 'pip-services4-components-node';
 import type { IContext, IReferences } from 'pip-services4-components-node';
 import { RedisLock, RunningWork } from '../../../src';
@@ -25,10 +27,10 @@ export interface Scenario {
     readonly interrupt?: 'before' | 'after';
     readonly worksInOpen?: boolean;
     readonly failsToClose?: boolean;
-    readonly shutdownTimeout?: number;
+    readonly shutdownTimeout?: unknown;
 }
 
-const scenario = JSON.parse(process.env['SCENARIO'] ?? '{}') as Scenario;
+const scenario = deserialize(Buffer.from(process.env['SCENARIO'] ?? '', 'base64')) as Scenario;
 
 function listen(name: string): void {
     if (!scenario.listens) return;
@@ -136,7 +138,7 @@ factory.registerAsType(new Descriptor('test', 'lock', '*', '*', '1.0'), Observed
 
 const container = new GracefulProcessContainer('test');
 container.addFactory(factory);
-container.shutdownTimeout = scenario.shutdownTimeout ?? 600_000;
+container.shutdownTimeout = 'shutdownTimeout' in scenario ? (scenario.shutdownTimeout as number) : 600_000;
 if (scenario.closesItself) process.on('SIGTERM', () => void container.close(Context.fromTraceId('application')));
 process.on('SIGUSR2', () => {
     if (scenario.crash === 'an uncaught exception') throw new Error('The service has crashed.');
