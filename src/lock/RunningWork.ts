@@ -27,7 +27,8 @@ export class RunningWork {
      * Call it once, where a request or a job begins, and put everything from the acquisition to the release inside it.
      * A second call further down would be refused during a shutdown, in the middle of the work.
      *
-     * @throws InvalidStateException `CLOSED`, without starting the work, once `close` has been called
+     * @throws InvalidStateException `CLOSED` with the status 503, without starting the work, once `close` has been
+     * called
      */
     async run<T>(work: () => Promise<T>): Promise<T> {
         if (this.#isClosed) throw await toCallerError(shuttingDownError(), undefined);

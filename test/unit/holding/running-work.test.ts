@@ -39,6 +39,12 @@ suite('RunningWork', () => {
         gate.open();
     });
 
+    test('gives refused work the status 503', async () => {
+        await work.close();
+        const error = await assertRejects(work.run(() => nextIteration()));
+        assert.strictEqual(error.status, 503);
+    });
+
     test('keeps a loop that retries refused work from blocking the rest of the shutdown', async () => {
         await work.close();
         let hasLoopRun = false;
