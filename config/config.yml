@@ -1,6 +1,6 @@
 ---
-# The container of examples/inventory-service. Components are opened and closed from top to bottom.
-# The discovery service and the credential store therefore come first, and the lock comes last.
+# The container of examples/inventory-service. Each component is listed below those that it uses.
+# GracefulProcessContainer opens them from top to bottom, and closes them from bottom to top, but the lock last.
 
 - descriptor: "pip-services:logger:console:default:1.0"
   level: {{LOG_LEVEL}}{{#unless LOG_LEVEL}}info{{/unless}}
@@ -18,18 +18,6 @@
     username: "{{{REDIS_USER}}}"
     password: "{{{REDIS_PASS}}}"
 
-# Keep the endpoint above the lock, so that running requests finish before the lock client closes.
-- descriptor: "inventory:endpoint:http:default:1.0"
-  connection:
-    host: {{HTTP_HOST}}{{#unless HTTP_HOST}}127.0.0.1{{/unless}}
-    port: {{HTTP_PORT}}{{#unless HTTP_PORT}}8080{{/unless}}
-
-- descriptor: "inventory:service:default:default:1.0"
-  warehouse:
-    uri: {{WAREHOUSE_URI}}{{#unless WAREHOUSE_URI}}http://localhost:8081{{/unless}}
-  options:
-    lock_ttl: {{LOCK_TTL}}{{#unless LOCK_TTL}}30000{{/unless}}
-
 # LOCK_KIND=null selects the toolkit's lock that does nothing. `npm start` uses it to show what goes wrong without a lock.
 - descriptor: "pip-services:lock:{{LOCK_KIND}}{{#unless LOCK_KIND}}redis{{/unless}}:default:1.0"
   connection:
@@ -43,3 +31,15 @@
     # wait and the work, which may take half of lock_ttl, must together fit into the 25 s that the container allows.
     retry_timeout: 100
     retries: 50
+
+- descriptor: "inventory:service:default:default:1.0"
+  warehouse:
+    uri: {{WAREHOUSE_URI}}{{#unless WAREHOUSE_URI}}http://localhost:8081{{/unless}}
+  options:
+    lock_ttl: {{LOCK_TTL}}{{#unless LOCK_TTL}}30000{{/unless}}
+
+# The endpoint opens last and closes first, so every request finds the other components open.
+- descriptor: "inventory:endpoint:http:default:1.0"
+  connection:
+    host: {{HTTP_HOST}}{{#unless HTTP_HOST}}127.0.0.1{{/unless}}
+    port: {{HTTP_PORT}}{{#unless HTTP_PORT}}8080{{/unless}}

@@ -45,15 +45,22 @@ suite('Documentation', () => {
         assert.isAbove(Number(timeout), Number(ttl));
     });
 
-    test('lists the stores first and the lock last in every YAML file', () => {
+    test('lists each component below those that it uses in every YAML file', () => {
+        const order = [
+            'logger',
+            'discovery',
+            'credential-store',
+            'lock',
+            'billing',
+            'service',
+            'controller',
+            'endpoint',
+        ];
         const files = [read('config/config.yml'), ...PAGES.flatMap((page) => blocksOf(page, 'yaml'))];
         for (const yaml of files.filter((file) => file.includes(':lock:'))) {
-            const types = [...yaml.matchAll(/descriptor: "[^:]+:([^:]+)/g)]
-                .map(([, type]) => type)
-                .filter((type) => type !== 'logger');
-            const stores = types.filter((type) => type === 'discovery' || type === 'credential-store');
-            assert.deepEqual(types.slice(0, stores.length), stores, yaml);
-            assert.strictEqual(types.at(-1), 'lock', yaml);
+            const types = [...yaml.matchAll(/descriptor: "[^:]+:([^:]+)/g)].map(([, type]) => type);
+            const expected = order.filter((type) => types.includes(type));
+            assert.deepEqual(types, expected, yaml);
         }
     });
 

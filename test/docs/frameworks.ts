@@ -7,26 +7,36 @@ interface StandIn {
 
 export const FRAMEWORKS: Readonly<Record<string, StandIn>> = {
     // As in the real package, `close` does not wait for requests in flight, and each request gets a new context, whose
-    // trace id is that of `getTraceId`. The test makes the server listen. Every request runs the service's command for
+    // trace id is that of `getTraceId`. A controller registers with the endpoint in `setReferences`, and the endpoint
+    // adds the routes when it opens. The test makes the server listen. Every request runs the service's command for
     // order 42.
     'pip-services4-http-node': {
         code: `
             const { Context, Descriptor } = require('pip-services4-components-node');
             exports.HttpEndpoint = class {
                 #server = null;
+                #controllers = [];
+                register(controller) { this.#controllers.push(controller); }
                 getServer() { return this.#server && { server: this.#server }; }
                 isOpen() { return this.#server !== null; }
-                async open() { this.#server ??= require('node:http').createServer(); }
+                async open() {
+                    if (this.isOpen()) return;
+                    this.#server = require('node:http').createServer();
+                    for (const controller of this.#controllers) controller.register();
+                }
                 async close() { this.#server?.close(); this.#server = null; }
             };
             exports.CommandableHttpController = class {
                 _dependencyResolver = { put: (name, locator) => (this[name] = locator) };
-                setReferences(references) { this.references = references; }
+                setReferences(references) {
+                    this.references = references;
+                    this.endpoint = references.getOneRequired(new Descriptor('*', 'endpoint', 'http', '*', '1.0'));
+                    this.endpoint.register(this);
+                }
                 getTraceId(request) { return request.headers.trace_id; }
-                async open() {
-                    const endpoint = this.references.getOneRequired(new Descriptor('*', 'endpoint', 'http', '*', '1.0'));
+                register() {
                     const { command } = this.references.getOneRequired(this.service).getCommandSet();
-                    endpoint.getServer().server.on('request', (request, response) => {
+                    this.endpoint.getServer().server.on('request', (request, response) => {
                         const context = Context.fromTraceId(this.getTraceId(request));
                         command.action(context, { getAsString: () => '42' }).then(() => response.end());
                     });
