@@ -46,6 +46,10 @@ export class RunningWork {
      * Refuses new work for good, and waits until all running work has succeeded or failed. It has no time limit, and
      * never rejects.
      *
+     * First stop whatever produces work, such as a timer or a queue consumer. A timer that ticks afterwards gets
+     * `CLOSED`, which ends the process unless you catch the errors of each tick. This method does not abort
+     * `lease.signal`, so tell a long job to stop with a flag or a signal of your own.
+     *
      * Do not await `close` inside the work, because each would wait for the other.
      */
     async close(): Promise<void> {

@@ -124,6 +124,30 @@ RedisLock.prototype.acquireLock = async function (this: RedisLock, ...args: Para
 void import('./orders.js');
 `;
 
+/** Runs the toolkit page's timer in place of the README's component. The shutdown outlasts the timer's interval. */
+const INTERRUPT_TIMER = `
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Descriptor, Factory } from 'pip-services4-components-node';
+import { DefaultRedisLockFactory, RunningWork } from 'pip-services4-redis-lock-node';
+import { GracefulProcessContainer } from 'pip-services4-redis-lock-node/container';
+import { ArchiveJob } from './ArchiveJob.js';
+import { observeShutdown } from './interruptedWork.js';
+
+observeShutdown();
+console.error = (error: Error) => console.log('Caught:', error.message);
+const { close } = RunningWork.prototype;
+RunningWork.prototype.close = function () {
+    return close.call(this).then(() => sleep(1500));
+};
+
+const factory = new Factory();
+factory.registerAsType(new Descriptor('shop', 'billing', '*', '*', '1.0'), ArchiveJob);
+const container = new GracefulProcessContainer('shop');
+container.addFactory(factory);
+container.addFactory(new DefaultRedisLockFactory());
+container.run(process.argv);
+`;
+
 /** Calls the hooks in the order of NestJS, whose scheduler still fires during `onModuleDestroy`. */
 const INTERRUPT_SCHEDULED_JOB = `
 import { lockProvider } from './AppLock.js';
@@ -253,6 +277,7 @@ suite('Packed package', function () {
         project.write('loadHttpEndpoint.ts', RUN_HTTP_ENDPOINT_UNDER_LOAD);
         project.write('interruptedWork.ts', read('test/docs/interruptedWork.ts'));
         project.write('interruptController.ts', INTERRUPT_CONTROLLER);
+        project.write('interruptTimer.ts', INTERRUPT_TIMER);
         project.write('interruptScheduledJob.ts', INTERRUPT_SCHEDULED_JOB);
         project.write('breakConnection.ts', BREAK_CONNECTION);
         const express = blocksOf('docs/recipes.md', 'js').find((block) => block.includes('app.listen(3000)'));
@@ -389,6 +414,15 @@ suite('Packed package', function () {
                 const command = ['out/interruptController.js', '--config', 'config/orders.yml'];
                 assert.match(project.node(...command), /^Trace id: [\da-f-]{36}$/m);
                 assert.include(project.node(...command, '--traced'), 'Trace id: from-client\n');
+            });
+
+            test("the toolkit page's timer stops ticking at SIGTERM, and its job ends after the current batch", async () => {
+                assert.include(project.node('out/interruptTimer.js'), 'Archived batch 1\nClosing the lock\n');
+                assert.deepEqual(await server.client.keys('*'), []);
+            });
+
+            test("the toolkit page's timer catches the error of a tick", () => {
+                assert.include(project.node('out/interruptTimer.js', '--fail'), 'Caught: The work failed.\n');
             });
 
             test('the Express recipe finishes the work of a client that has left before it closes the lock', () => {

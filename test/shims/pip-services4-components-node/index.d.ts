@@ -6,6 +6,7 @@ export {
     ConfigParams,
     DependencyResolver,
     Descriptor,
+    FixedRateTimer,
     IConfigurable,
     IReconfigurable,
     IParameterized,
