@@ -130,6 +130,8 @@ async function main(): Promise<void> {
     // The server has closed, so no further request can start.
     await runningRequests.close();
     await lock.close(null);
+    // Under pm2 or in a cluster worker, the channel to the parent process would keep Node.js running.
+    process.exit();
 }
 
 void main();

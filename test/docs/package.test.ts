@@ -429,6 +429,11 @@ suite('Packed package', function () {
                 assert.strictEqual(project.node('out/interruptRoute.mjs'), 'Refunded\nClosing the lock\n');
             });
 
+            test('the Express recipe exits in a cluster worker', () => {
+                const output = project.node(require.resolve('../support/clusterPrimary'), 'out/interruptRoute.mjs');
+                assert.strictEqual(output, 'Refunded\nClosing the lock\n');
+            });
+
             test('the NestJS recipe logs an outage and its end, but not every lock', () => {
                 const output = project.node('out/breakConnection.js', '--log');
                 assert.match(output, /^warn RedisLock Lost the connection to Redis/m);

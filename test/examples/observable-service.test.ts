@@ -62,6 +62,12 @@ suite('The observable service', () => {
         assert.deepEqual(await once(service, 'exit'), [0, null]);
     });
 
+    test('exits on SIGTERM in a cluster worker', async () => {
+        const { service } = await startService(require.resolve('../support/clusterPrimary'));
+        service.kill('SIGTERM');
+        assert.deepEqual(await once(service, 'exit'), [0, null]);
+    });
+
     test('lets a replica that skips the report wait for less than the 500 ms of RedisLockSlow', async () => {
         const { output } = await startService('--require', join(__dirname, 'printReportTimeout.js'));
         const timeout = (): string | undefined => /The report waits for (\d+) ms/.exec(output())?.[1];
