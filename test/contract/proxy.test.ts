@@ -1,12 +1,15 @@
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
 import { WaiterGroup } from '../support/WaiterGroup';
+import { assertPollsEvery } from '../support/assertPollsEvery';
 import { openLock } from '../support/locks';
 import type { Settings } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { startShardingProxy } from '../support/shardingProxy';
 import { waitFor } from '../support/waitFor';
 import { scriptCacheContract } from './connectionContract';
+
+const RETRY_TIMEOUT_MS = 20;
 
 suite('Sharding proxy without pub/sub', () => {
     let shards: [RedisServer, RedisServer];
@@ -16,7 +19,7 @@ suite('Sharding proxy without pub/sub', () => {
 
     setup(async () => {
         shards = [await RedisServer.start(), await RedisServer.start()];
-        settings = { ...(await startShardingProxy(shards)), 'options.retry_timeout': 20 };
+        settings = { ...(await startShardingProxy(shards)), 'options.retry_timeout': RETRY_TIMEOUT_MS };
         [lock, otherLock] = [await openLock(settings), await openLock(settings)];
     });
 
@@ -26,6 +29,7 @@ suite('Sharding proxy without pub/sub', () => {
 
     test('serves polling waiters in FIFO order', async () => {
         const groups = await enqueueOnBothShards();
+        await assertPollsEvery(RETRY_TIMEOUT_MS);
         await waitFor(async () => (await shards[0].scriptCalls()) > 200);
         await Promise.all(groups.map((group) => group.drain()));
         for (const group of groups) group.assertFifo();

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
+import { assertPollsEvery } from '../../support/assertPollsEvery';
 import { assertRejects } from '../../support/assertRejects';
 import { LockProcess } from '../../support/LockProcess';
 import { openLock } from '../../support/locks';
@@ -50,14 +51,16 @@ suite('Wait queue', () => {
         assert.isAtMost(await redis.scriptCalls(), (4 + periodicChecks) * 50 + 1);
     });
 
-    test('the first waiter polls a foreign lock every retry_timeout', async () => {
-        await redis.client.set('key', 'another client');
-        const polling = await openLock({ ...redis.settings, 'options.retry_timeout': 10 });
-        const waiter = polling.withLock(null, 'key', () => undefined);
-        await waitFor(async () => (await redis.scriptCalls()) > 50);
-        await redis.client.del('key');
-        await waiter;
-    });
+    for (const interval of [10, 230]) {
+        test(`the first waiter polls a foreign lock every retry_timeout of ${interval} ms`, async () => {
+            await redis.client.set('key', 'another client');
+            const polling = await openLock({ ...redis.settings, 'options.retry_timeout': interval });
+            const waiter = polling.withLock(null, 'key', () => undefined);
+            await assertPollsEvery(interval);
+            await redis.client.del('key');
+            await waiter;
+        });
+    }
 
     test('waiters that time out or abort leave the queue, and the next one is served', async () => {
         const lease = await lock.acquire(null, 'key');

@@ -1,6 +1,7 @@
 import { assert } from 'chai';
 import { isTransientError } from '../../../src';
 import { runCli, writeConfig } from '../../cli/Cli';
+import { assertPollsEvery } from '../../support/assertPollsEvery';
 import { assertRejects } from '../../support/assertRejects';
 import { openConnection } from '../../support/connections';
 import { openLock } from '../../support/locks';
@@ -24,6 +25,7 @@ suite('A server that restricts scripts', () => {
         const lock = await openObservedLock(recorder, { ...settings, ...FAST_POLLS });
         const waiters = await WaiterGroup.enqueue([lock], 'key', 3);
         await waitFor(() => recorder.warnings.length);
+        await assertPollsEvery(FAST_POLLS['options.retry_timeout']);
         // Waiters that expect notifications would need over a minute for these.
         const callsBefore = await server.scriptCalls();
         await waitFor(async () => (await server.scriptCalls()) > callsBefore + 100);
