@@ -1,7 +1,7 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
-function collectGarbage(): void {
+export function collectGarbage(): void {
     setFlagsFromString('--expose-gc');
     (runInNewContext('gc') as () => void)();
 }

@@ -3,6 +3,7 @@ import { assert } from 'chai';
 import { isLockError, RunningWork } from '../../../src';
 import { assertRejects } from '../../support/assertRejects';
 import { Gate } from '../../support/eventLoop';
+import { collectGarbage } from '../../support/heap';
 
 const failure = new Error('The work failed.');
 
@@ -55,6 +56,19 @@ suite('RunningWork', () => {
         );
         assert.isTrue(hasLoopRun);
     });
+
+    for (const outcome of ['result', 'error']) {
+        test(`does not keep the ${outcome} of finished work in memory`, async () => {
+            const value = await work
+                .run(() => (outcome === 'result' ? Promise.resolve({}) : Promise.reject(new Error('The work failed.'))))
+                .catch((error: Error) => error)
+                .then((settled) => new WeakRef(settled));
+            // A new WeakRef keeps its target alive until the current task has ended.
+            await nextIteration();
+            collectGarbage();
+            assert.isUndefined(value.deref());
+        });
+    }
 
     test('does not repeat the query of a query builder when it closes', async () => {
         let queries = 0;
