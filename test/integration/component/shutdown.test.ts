@@ -149,6 +149,13 @@ suite('GracefulProcessContainer', () => {
         assert.include(service.output(), 'The shutdown timed out.');
     });
 
+    test('reports the timeout although nothing else keeps the process of a hung component alive', async () => {
+        const { child, closed, output } = await startService({ hangsWithoutHandles: true, shutdownTimeout: 2000 });
+        child.kill('SIGTERM');
+        assert.deepEqual(await closed, [1, null], output());
+        assert.include(output(), 'The shutdown timed out.');
+    });
+
     test('exits with 1 and releases nothing if a component fails to close', async () => {
         const service = await startService({ failsToClose: true });
         service.child.kill('SIGTERM');

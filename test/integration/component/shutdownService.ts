@@ -27,6 +27,8 @@ export interface Scenario {
     readonly interrupt?: 'before' | 'after';
     readonly worksInOpen?: boolean;
     readonly failsToClose?: boolean;
+    /** Whether the job's `close` never ends, after it has closed everything that keeps the process alive. */
+    readonly hangsWithoutHandles?: boolean;
     readonly shutdownTimeout?: unknown;
 }
 
@@ -121,6 +123,11 @@ class Job {
         if (!this.#isOpen) return;
         this.#isOpen = false;
         if (scenario.failsToClose) throw new Error('The job cannot close.');
+        if (scenario.hangsWithoutHandles) {
+            process.stdin.destroy();
+            await this.#lock.close(null);
+            await new Promise(() => undefined);
+        }
         const { signal, after, thenBlockFor = 0 } = scenario.repeat ?? {};
         // The `setImmediate` lets Node.js finish reading signals, so that it does not handle both signals together.
         await (after === undefined ? setImmediate() : sleep(after));
