@@ -21,6 +21,7 @@ async function post(_account: number, _amount: number, _fencingToken: number): P
 
 export const context = Context.fromTraceId('docs');
 export const batches = [[1], [2]];
+export const trigger = { date: '2030-01-31' };
 
 export const accounts = { debit: post, credit: post };
 export const cache = { refresh: work };

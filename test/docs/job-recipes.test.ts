@@ -180,9 +180,9 @@ suite('Job recipes', () => {
         assert.deepEqual(sent, tenants);
     });
 
-    function remind(sendReminder: () => unknown, now = '2030-01-01T09:00:00Z'): Promise<unknown> {
-        const code = recipeWith('sendReminder').replace('new Date()', 'new Date(now)');
-        return runRecipe(code, { lock, context: null, mailer: { sendReminder }, now });
+    function remind(sendReminder: () => unknown, date = '2030-01-01'): Promise<unknown> {
+        const code = recipeWith('sendReminder');
+        return runRecipe(code, { lock, context: null, mailer: { sendReminder }, trigger: { date } });
     }
 
     test('a reminder is sent by the retry of a failed attempt, and not again after that', async () => {
@@ -192,12 +192,16 @@ suite('Job recipes', () => {
         assert.strictEqual(runs, 1);
     });
 
-    test("a daily reminder is sent once on each day, although yesterday's key has not expired yet", async () => {
+    test("a daily reminder is sent once for each date of its trigger, whatever the host's clock says", async () => {
         const sent: string[] = [];
-        for (const time of ['01T09:00:01', '01T23:59:59', '02T09:00:00', '02T09:00:01', '03T08:59:59']) {
-            await remind(() => sent.push(time), `2030-01-${time}Z`);
-        }
-        assert.deepEqual(sent, ['01T09:00:01', '02T09:00:00', '03T08:59:59']);
+        for (const day of ['01', '01', '02', '01', '02', '03']) await remind(() => sent.push(day), `2030-01-${day}`);
+        assert.deepEqual(sent, ['01', '02', '03']);
+    });
+
+    test('the key of a reminder lasts for two days, and so outlasts a day of 25 hours', async () => {
+        await remind(() => undefined, '2030-10-27');
+        const hoursLeft = (await redis.client.pttl('reminder:user:7:2030-10-27')) / 3_600_000;
+        assert.strictEqual(Math.round(hoursLeft), 48);
     });
 
     suite('a queued job', () => {
