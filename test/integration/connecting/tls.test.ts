@@ -142,6 +142,12 @@ suite('TLS', () => {
             () => ({ 'connection.port': servers[0]?.port ?? 0, 'options.connect_timeout': 500 }),
             /TLS/,
         ],
+        [
+            'a Sentinel without TLS',
+            // The Sentinel gets half of this time, so its own timeout becomes the cause of the error.
+            () => ({ ...sentinelSettings, 'connection.port': servers[1]?.port ?? 0, 'options.connect_timeout': 2000 }),
+            /check whether the server expects TLS/,
+        ],
     ] as const) {
         test(`open explains ${description}`, async () => {
             const error = await assertRejects(openLock({ ...settings, ...overrides() }), 'CONNECTION_FAILED');

@@ -1,7 +1,7 @@
 import { assert } from 'chai';
 import { ConfigException, ConnectionException } from 'pip-services4-commons-node';
 import { isLockError } from '../../../src';
-import { classifyFailure, stallError } from '../../../src/connect/failures';
+import { classifyFailure, noPrimaryError, stallError } from '../../../src/connect/failures';
 import { isTransientError, leaseEndedError, noQuorumError, serverError, toCallerError } from '../../../src/errors';
 
 suite('isLockError', () => {
@@ -86,6 +86,15 @@ suite('A connection attempt that times out', () => {
     test('suggests a TLS mismatch when opening, whichever timer fires first', () => {
         for (const cause of [stallError(500, 'connect_timeout'), new Error('connect ETIMEDOUT')]) {
             assert.match(classifyFailure(cause, 'redis:6379', 'opening').message, /options\.connect_timeout.*TLS/);
+        }
+    });
+
+    test('suggests a TLS mismatch if a Sentinel has stayed silent, or has closed the connection', () => {
+        for (const cause of [stallError(1000), new Error('Connection is closed.')]) {
+            assert.include(
+                classifyFailure(noPrimaryError([cause]), 'sentinel:26379', 'opening').message,
+                'expects TLS',
+            );
         }
     });
 
