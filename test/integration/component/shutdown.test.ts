@@ -104,15 +104,34 @@ suite('GracefulProcessContainer', () => {
         });
     }
 
-    for (const interrupt of ['before', 'after'] as const) {
-        test(`completes the shutdown if SIGINT is handled ${interrupt} a write into a closed pipe`, async () => {
-            const { child, closed } = await startService({ interrupt });
-            await Promise.all([child.stdout, child.stderr].map((stream) => once(stream.destroy(), 'close')));
-            child.stdin.end();
+    /** Starts the service, closes the pipes of its output, and then lets its job go on. */
+    async function startWithClosedPipes(scenario: Scenario): Promise<Service> {
+        const service = await startService(scenario);
+        await waitFor(() => service.output().includes('Container test started'));
+        const { stdin, stdout, stderr } = service.child;
+        await Promise.all([stdout, stderr].map((stream) => once(stream.destroy(), 'close')));
+        stdin.end();
+        return service;
+    }
+
+    for (const logsWith of ['a handled SIGINT', 'a pending SIGINT'] as const) {
+        test(`completes the shutdown if a write into a closed pipe follows ${logsWith}`, async () => {
+            const { closed } = await startWithClosedPipes({ logsWith });
             assert.deepEqual(await closed, [0, null]);
             assert.strictEqual(await redis.client.dbsize(), 0);
         });
     }
+
+    test('crashes at a write into a closed pipe if there is no signal', async () => {
+        await assertLeavesLockToExpire(await startWithClosedPipes({ logsWith: 'nothing' }), 1);
+    });
+
+    test("leaves a write into a closed pipe to the application's own error listener", async () => {
+        const { child, closed } = await startWithClosedPipes({ logsWith: 'an error listener' });
+        await waitFor(() => redis.client.dbsize(), 0);
+        child.kill('SIGTERM');
+        assert.deepEqual(await closed, [0, null]);
+    });
 
     test('ignores a duplicate SIGINT that a blocked event loop has delayed', async () => {
         await assertStopsCleanly(await startService({ repeat: { signal: 'SIGINT', thenBlockFor: 1500 } }), 'SIGINT');

@@ -23,8 +23,8 @@ export interface Scenario {
     readonly signalInSetReferences?: NodeJS.Signals;
     /** How the service ends abruptly when it gets SIGUSR2. */
     readonly crash?: 'an uncaught exception' | 'process.exit';
-    /** When the service gets SIGINT, relative to some lines that the job logs after standard input has ended. */
-    readonly interrupt?: 'before' | 'after';
+    /** What accompanies some lines that the job logs after standard input has ended. */
+    readonly logsWith?: 'a handled SIGINT' | 'a pending SIGINT' | 'an error listener' | 'nothing';
     readonly worksInOpen?: boolean;
     readonly failsToClose?: boolean;
     /** Whether the job's `close` never ends, after it has closed everything that keeps the process alive. */
@@ -40,15 +40,21 @@ function listen(name: string): void {
     process.prependListener('SIGINT', () => console.log(`Listener from ${name}`));
 }
 
-async function logAndInterrupt(): Promise<void> {
-    if (scenario.interrupt === 'before') process.kill(process.pid, 'SIGINT');
-    // The console hides the first failure of each stream, so one line is not enough.
+async function logSeveralLines(): Promise<void> {
+    const { logsWith } = scenario;
+    if (logsWith === 'an error listener') {
+        for (const stream of [process.stdout, process.stderr]) stream.on('error', () => undefined);
+    }
+    if (logsWith?.endsWith('SIGINT')) process.kill(process.pid, 'SIGINT');
+    if (logsWith === 'a handled SIGINT') await once(process, 'SIGINT');
+    // The console can hide the first failure of a stream. Node.js reports errors between ticks, but reads no signal.
     for (let line = 0; line < 5; line++) {
         console.log('Still working');
         console.error('Still working');
-        await setImmediate();
+        await new Promise((resolve) => process.nextTick(resolve));
     }
-    if (scenario.interrupt === 'after') process.kill(process.pid, 'SIGINT');
+    // Keep working until the container has decided whether the errors end the process.
+    for (let iteration = 0; iteration < 5; iteration++) await setImmediate();
 }
 
 class ObservedLock extends RedisLock {
@@ -110,7 +116,7 @@ class Job {
             await using lease = await this.#lock.acquire(null, 'job', { ttl: 600_000 });
             console.log('Working');
             await once(process.stdin.resume(), 'end');
-            if (scenario.interrupt !== undefined) await logAndInterrupt();
+            if (scenario.logsWith !== undefined) await logSeveralLines();
             await this.#database.query();
             console.log(`Finished ${lease.isHeld() ? 'under' : 'without'} the lock`);
         });
