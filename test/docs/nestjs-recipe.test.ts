@@ -1,4 +1,5 @@
 /** Runs the NestJS recipe as printed, with stand-ins for Nest and RxJS. package.test.ts tests its shutdown helper. */
+import { setImmediate } from 'node:timers/promises';
 import { assert } from 'chai';
 import { isLockError } from '../../src';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
@@ -27,6 +28,22 @@ async function intercept(error: unknown): Promise<unknown> {
 }
 
 suite('The NestJS recipe', () => {
+    test('ends the process after the application has closed', async () => {
+        const steps: string[] = [];
+        let shutdown: Promise<void> | undefined;
+        await runRecipe(recipeWith('useGlobalInterceptors'), {
+            app: {
+                getHttpServer: () => undefined,
+                useGlobalInterceptors: () => undefined,
+                close: () => setImmediate().then(() => steps.push('closed')),
+            },
+            closeServerOnSignal: (_server: unknown, close: () => Promise<void>) => (shutdown = close()),
+            process: { exit: () => steps.push('exited') },
+        });
+        await shutdown;
+        assert.deepEqual(steps, ['closed', 'exited']);
+    });
+
     test('turns LOCK_TIMEOUT, and no other error, into a conflict', async () => {
         const lock = await openLock({}, new MemoryStore());
         await lock.acquire(null, 'key');
