@@ -130,8 +130,9 @@ async function main(): Promise<void> {
     // The server has closed, so no further request can start.
     await runningRequests.close();
     await lock.close(null);
-    // Under pm2 or in a cluster worker, the channel to the parent process would keep Node.js running.
-    process.exit();
+    // Under pm2 or in a cluster worker, the channel to the parent process would keep Node.js running. So exit, as
+    // soon as the last log lines have been written.
+    process.stdout.write('', () => process.exit());
 }
 
 void main();
