@@ -61,7 +61,11 @@ export class ConsumerProject {
         // Collecting coverage from these processes would only slow them down.
         const env = { ...process.env, NODE_V8_COVERAGE: '', REDIS_PASS: '' };
         const options = { cwd: this.#directory, env, encoding: 'utf8', timeout: PROCESS_TIMEOUT_MS } as const;
-        const { status, stdout, stderr, error } = spawnSync(process.execPath, args, options);
+        // A service whose shutdown hangs ignores SIGTERM.
+        const { status, stdout, stderr, error } = spawnSync(process.execPath, args, {
+            ...options,
+            killSignal: 'SIGKILL',
+        });
         assert.strictEqual(error ?? status, 0, stdout + stderr);
         return stdout;
     }
