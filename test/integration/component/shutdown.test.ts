@@ -126,11 +126,19 @@ suite('GracefulProcessContainer', () => {
         await assertLeavesLockToExpire(await startWithClosedPipes({ logsWith: 'nothing' }), 1);
     });
 
-    test("leaves a write into a closed pipe to the application's own error listener", async () => {
-        const { child, closed } = await startWithClosedPipes({ logsWith: 'an error listener' });
+    async function assertFinishesWorkAndKeepsRunning({ child, closed }: Service): Promise<void> {
         await waitFor(() => redis.client.dbsize(), 0);
         child.kill('SIGTERM');
         assert.deepEqual(await closed, [0, null]);
+    }
+
+    test("leaves a write into a closed pipe to the application's own error listener", async () => {
+        await assertFinishesWorkAndKeepsRunning(await startWithClosedPipes({ logsWith: 'an error listener' }));
+    });
+
+    test('lets the console ignore its first write into a closed pipe, as it does without the container', async () => {
+        // The job logs a single line, when it has finished.
+        await assertFinishesWorkAndKeepsRunning(await startWithClosedPipes({}));
     });
 
     test('ignores a duplicate SIGINT that a blocked event loop has delayed', async () => {

@@ -53,8 +53,6 @@ async function logSeveralLines(): Promise<void> {
         console.error('Still working');
         await new Promise((resolve) => process.nextTick(resolve));
     }
-    // Keep working until the container has decided whether the errors end the process.
-    for (let iteration = 0; iteration < 5; iteration++) await setImmediate();
 }
 
 class ObservedLock extends RedisLock {
@@ -119,6 +117,8 @@ class Job {
             if (scenario.logsWith !== undefined) await logSeveralLines();
             await this.#database.query();
             console.log(`Finished ${lease.isHeld() ? 'under' : 'without'} the lock`);
+            // Keep the lock until the container has decided whether a failed write ends the process.
+            for (let iteration = 0; iteration < 5; iteration++) await setImmediate();
         });
         if (scenario.worksInOpen) await working;
     }
