@@ -132,7 +132,7 @@ async function main(): Promise<void> {
     await lock.close(null);
     // Under pm2 or in a cluster worker, the channel to the parent process would keep Node.js running. So exit, as
     // soon as the last log lines have been written.
-    process.stdout.write('', () => process.exit());
+    process.stdout.write('', () => process.stderr.write('', () => process.exit()));
 }
 
 void main();

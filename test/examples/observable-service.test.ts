@@ -68,6 +68,16 @@ suite('The observable service', () => {
         assert.deepEqual(await once(service, 'exit'), [0, null]);
     });
 
+    for (const stream of ['stdout', 'stderr']) {
+        test(`writes all of its ${stream} before it exits`, async () => {
+            const overfillPipe = `process.on('SIGTERM', () => process.${stream}.write('.'.repeat(2e7) + '~'))`;
+            const { service, output } = await startService('--import', `data:text/javascript,${overfillPipe}`);
+            service.kill('SIGTERM');
+            assert.deepEqual(await once(service, 'close'), [0, null]);
+            assert.isTrue(output().includes('~'), 'The end of the output is missing');
+        });
+    }
+
     test('lets a replica that skips the report wait for less than the 500 ms of RedisLockSlow', async () => {
         const { output } = await startService('--require', join(__dirname, 'printReportTimeout.js'));
         const timeout = (): string | undefined => /The report waits for (\d+) ms/.exec(output())?.[1];
