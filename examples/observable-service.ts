@@ -131,8 +131,8 @@ async function main(): Promise<void> {
     await runningRequests.close();
     await lock.close(null);
     // Under pm2 or in a cluster worker, the channel to the parent process would keep Node.js running. So exit, as
-    // soon as the last log lines have been written.
-    process.stdout.write('', () => process.stderr.write('', () => process.exit()));
+    // soon as the last log lines have been written. pm2 replaces `write`, and needs the encoding before the callback.
+    process.stdout.write('', 'utf8', () => process.stderr.write('', 'utf8', () => process.exit()));
 }
 
 void main();
