@@ -1,7 +1,7 @@
-import { isPromise } from 'node:util/types';
 import { ContextResolver } from 'pip-services4-components-node';
 import type { IContext } from 'pip-services4-components-node';
 import { badArgument, formatValue } from './errors';
+import { isPromise } from './util/isPromise';
 import { respondsTo } from './util/respondsTo';
 
 /**

@@ -1,4 +1,4 @@
-import { isPromise } from 'node:util/types';
+import { isPromise } from '../util/isPromise';
 
 /** Calls each recipient, ignoring those that throw or reject, and returns the results of the others. */
 export function callEach<Recipient, Result>(

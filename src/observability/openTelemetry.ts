@@ -1,5 +1,5 @@
 /* The entry point `./opentelemetry`. No other file may import it, because `@opentelemetry/api` is optional. */
-import { isNativeError, isPromise } from 'node:util/types';
+import { isNativeError } from 'node:util/types';
 import { context, metrics, SpanStatusCode, trace } from '@opentelemetry/api';
 import type {
     Attributes,
@@ -11,6 +11,7 @@ import type {
     TracerProvider,
 } from '@opentelemetry/api';
 import { badArgument, errorCode, formatValue } from '../errors';
+import { isPromise } from '../util/isPromise';
 import { GaugeTotals } from './GaugeTotals';
 import { COMPONENT, COUNTERS, GAUGES } from './LockEvent';
 import type { CounterName, EndEvent, LockEvent, LockListener, LockOperation } from './LockEvent';
