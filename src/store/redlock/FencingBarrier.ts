@@ -17,11 +17,6 @@ export class FencingBarrier {
      * order of these times, so the entries that can be discarded are found at the start of the map.
      */
     readonly #releaseTimes = new Map<string, number>();
-    #waitingReleases = 0;
-
-    get isWaiting(): boolean {
-        return this.#waitingReleases > 0;
-    }
 
     delayReleaseUntil(grantId: string, releaseTime: number): void {
         const now = monotonicNow();
@@ -40,11 +35,9 @@ export class FencingBarrier {
     }
 
     async #waitUntil(time: number): Promise<void> {
-        this.#waitingReleases += 1;
         // The remaining time is usually only microseconds, and a timer takes at least 1 ms. So use a timer only for
         // long waits.
         if (time > monotonicNow() + 1) await sleep(time - monotonicNow());
         while (time > monotonicNow()) await yieldToEventLoop();
-        this.#waitingReleases -= 1;
     }
 }
