@@ -4,9 +4,10 @@ import type { ApplicationException } from 'pip-services4-commons-node';
 
 /** Asserts that a promise rejects, optionally with the given error code, and returns the error. */
 export async function assertRejects(promise: Promise<unknown>, code?: string): Promise<ApplicationException> {
-    const [outcome] = await Promise.allSettled([promise]);
-    if (outcome.status === 'fulfilled') assert.fail(`Expected a rejection, but got ${inspect(outcome.value)}`);
-    const error = outcome.reason as ApplicationException;
+    const error = await promise.then(
+        (value) => assert.fail(`Expected a rejection, but got ${inspect(value)}`),
+        (reason: ApplicationException) => reason,
+    );
     if (code !== undefined) assert.strictEqual(error.code, code, error.stack);
     return error;
 }

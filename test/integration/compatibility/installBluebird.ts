@@ -1,0 +1,2 @@
+// Many older services begin with this line.
+globalThis.Promise = require('bluebird');
