@@ -76,6 +76,17 @@ export const ENDPOINT_SCENARIOS: Readonly<Record<string, Scenario<EndpointWorld>
             await world.original.waitForError('READONLY');
         },
     },
+    // The demoted server relays notifications for a while, and then becomes a primary of its own.
+    'planned-move': {
+        // An idle client would never see READONLY, and would keep locking on that server, as the guarantees say.
+        activities: ['busy', 'busy', 'busy', 'busy', 'new'],
+        async fault(world) {
+            await world.failOver();
+            await world.original.follow(world.replica);
+            await sleep(5000);
+            await world.original.call('replicaof no one');
+        },
+    },
     'host-vanishes': {
         async fault(world) {
             await world.original.vanish();

@@ -48,6 +48,7 @@ suite('A waiter that is sent a handoff with the nonce of its poll', () => {
         });
         const connection = {
             isSubscribed: true,
+            checkRelay: () => undefined,
             open: async (_probe: unknown, listener: ConnectionListener) => void (connectionListener = listener),
             close: () => undefined,
             subscribe: async (_channel: string, onMessage: typeof publish) => void (publish = onMessage),
