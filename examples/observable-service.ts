@@ -60,7 +60,10 @@ async function transfer(from: string, to: string, clientLeft: AbortSignal): Prom
     });
 }
 
-/** The scheduled job: every replica tries at the start of each interval, and one of them sends the report. */
+/**
+ * The scheduled job: every replica tries at the start of each interval, and one of them sends the report. A crash or an
+ * outage can cost a run. If you have a database, follow "Run a job once per period" in docs/recipes.md instead.
+ */
 async function sendReports(shutdown: AbortSignal): Promise<void> {
     // The timeout lets the job survive a reconnection. The timeout plus the clock skew between replicas must stay well
     // below minHoldTime, or a replica that is still waiting gets the lock and sends the report again.

@@ -1,4 +1,7 @@
-/** A singleton job: the same schedule fires on every host, and exactly one of them runs the job. */
+/**
+ * A scheduled job without a database: the same schedule fires on every host, and the first of them runs the job. A crash
+ * or an outage can cost a run. If you have a database, follow "Run a job once per period" in docs/recipes.md instead.
+ */
 import { RedisLock } from 'pip-services4-redis-lock-node';
 
 const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';

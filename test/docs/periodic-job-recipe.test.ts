@@ -1,0 +1,133 @@
+/** Runs the periodic job as printed, on three replicas whose clocks and ticks the test controls. */
+import { setImmediate } from 'node:timers/promises';
+import { assert } from 'chai';
+import { RunningWork } from '../../src';
+import { openLock } from '../support/locks';
+import { RedisServer } from '../support/RedisServer';
+import { waitFor } from '../support/waitFor';
+import { recipeWith, runRecipe } from './runRecipe';
+
+const HOUR_MS = 3_600_000;
+
+interface Replica {
+    /** Fires the timer unless it has been stopped, and resolves when that tick has ended. */
+    tick(): Promise<void>;
+    stop(): Promise<void>;
+}
+
+/** Stands in for PostgreSQL. It knows only the two statements that have run on a real server. */
+class FakePool {
+    /** The recorded periods, in hours since 1970. */
+    readonly hours: number[] = [];
+    beforeStatement: (verb: string) => unknown = () => undefined;
+
+    async query(sql: string, [, period]: [job: string, period: Date]): Promise<{ rows: unknown[] }> {
+        await setImmediate();
+        await this.beforeStatement(sql.slice(0, sql.indexOf(' ')));
+        const hour = period.getTime() / HOUR_MS;
+        const rows = this.hours.filter((recorded) => recorded === hour);
+        if (sql === 'SELECT 1 FROM completed_runs WHERE job = $1 AND period = $2') return { rows };
+        assert.strictEqual(sql, 'INSERT INTO completed_runs (job, period) VALUES ($1, $2)');
+        assert.isEmpty(rows, 'The record violates the primary key');
+        this.hours.push(hour);
+        return { rows };
+    }
+}
+
+const failure = new Error('The step failed.');
+
+suite('The periodic job recipe', () => {
+    let redis: RedisServer;
+    let pool: FakePool;
+    let now: number;
+    let runs: number;
+    let errors: unknown[];
+    let duringJob: () => unknown;
+    let first: Replica;
+    let second: Replica;
+    let late: Replica;
+
+    async function startReplica(clockOffsetMs: number): Promise<Replica> {
+        let onTick: (() => Promise<void>) | undefined;
+        const send = async (): Promise<void> => {
+            runs++;
+            await duringJob();
+        };
+        const stop = await runRecipe(`${recipeWith('sendReportIfDue')} return stopReports;`, {
+            lock: await openLock(redis.settings),
+            pool,
+            RunningWork,
+            reports: { send },
+            console: { error: (error: unknown) => errors.push(error) },
+            setInterval: (callback: typeof onTick) => (onTick = callback),
+            clearInterval: () => (onTick = undefined),
+            Date: class extends Date {
+                static override now = (): number => now + clockOffsetMs;
+            },
+        });
+        return { tick: async () => onTick?.(), stop: stop as Replica['stop'] };
+    }
+
+    async function tickInTurn(): Promise<void> {
+        for (const replica of [first, second, late]) await replica.tick();
+    }
+
+    const outcome = (): object => ({ runs, hours: pool.hours, errors });
+
+    setup(async () => {
+        redis = await RedisServer.start();
+        [pool, now, runs, errors] = [new FakePool(), 1.5 * HOUR_MS, 0, []];
+        duringJob = () => undefined;
+        [first, second, late] = await Promise.all([startReplica(0), startReplica(0), startReplica(-2000)]);
+    });
+
+    test('runs once in each period, although one clock is 2 s behind', async () => {
+        for (const sinceBoundaryMs of [-1000, 500, 1500, 2500]) {
+            now = 2 * HOUR_MS + sinceBoundaryMs;
+            await tickInTurn();
+        }
+        assert.deepEqual(outcome(), { runs: 2, hours: [1, 2], errors: [] });
+    });
+
+    test('holds the lock from before it reads the record until it has written it', async () => {
+        const locked: string[] = [];
+        pool.beforeStatement = async (verb) => (await redis.client.exists('report')) && locked.push(verb);
+        await first.tick();
+        assert.deepEqual(locked, ['SELECT', 'INSERT']);
+    });
+
+    test('logs a job that throws, and repeats it at the next tick', async () => {
+        duringJob = () => runs === 1 && Promise.reject(failure);
+        await tickInTurn();
+        assert.deepEqual(outcome(), { runs: 2, hours: [1], errors: [failure] });
+    });
+
+    test('repeats a job whose record was not written, as the recipe warns', async () => {
+        pool.beforeStatement = (verb) => verb === 'INSERT' && runs === 1 && Promise.reject(failure);
+        await tickInTurn();
+        assert.deepEqual(outcome(), { runs: 2, hours: [1], errors: [failure] });
+    });
+
+    test('records the period in which a long job has started, and skips a period that passes during the job', async () => {
+        duringJob = async () => {
+            if (runs > 1) return;
+            now += HOUR_MS;
+            await tickInTurn();
+            now += HOUR_MS;
+        };
+        await tickInTurn();
+        assert.deepEqual(outcome(), { runs: 2, hours: [1, 3], errors: [] });
+    });
+
+    test('waits for the job and its record at shutdown, and stops ticking', async () => {
+        let finishJob: ((value?: unknown) => void) | undefined;
+        duringJob = () => new Promise((resolve) => (finishJob = resolve));
+        void first.tick();
+        await waitFor(() => finishJob);
+        const stopped = first.stop();
+        await first.tick();
+        finishJob?.();
+        await stopped;
+        assert.deepEqual(outcome(), { runs: 1, hours: [1], errors: [] });
+    });
+});
