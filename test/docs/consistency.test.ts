@@ -45,14 +45,27 @@ suite('Documentation', () => {
         assert.isAbove(Number(timeout), Number(ttl));
     });
 
+    test("gives the toolkit page's service a grace period that covers its TTL, and that a request outlasts", () => {
+        const page = read('docs/toolkit.md');
+        const [ttl, timeout] = ['TTL_MS', 'TIMEOUT_MS'].map((name) => new RegExp(`${name} = (\\d+)`).exec(page)?.[1]);
+        for (const yaml of blocksOf('docs/toolkit.md', 'yaml').filter((block) => block.includes(':lock:'))) {
+            const gracePeriod = Number(/grace_period: (\d+)/.exec(yaml)?.[1]);
+            assert.isAtLeast(gracePeriod, Number(ttl));
+            // Redis reports its uptime in seconds, so the grace period can last a second longer.
+            assert.isAbove(Number(timeout), gracePeriod + 1000);
+        }
+    });
+
     test('lists each component below those that it uses in every YAML file', () => {
         const order = [
             'logger',
             'discovery',
             'credential-store',
             'lock',
+            'completed-runs',
             'billing',
             'service',
+            'job',
             'controller',
             'endpoint',
         ];

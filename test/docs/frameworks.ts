@@ -69,6 +69,34 @@ export const FRAMEWORKS: Readonly<Record<string, StandIn>> = {
         code: 'exports.ObjectSchema = class { withRequiredProperty() { return this; } };',
         types: 'export declare class ObjectSchema { withRequiredProperty(name: string): ObjectSchema; }',
     },
+    // All pools of a process share one table, and print each row that they insert. As in the real package, a query takes
+    // a while, and fails for a duplicate row or after `end`.
+    pg: {
+        code: `
+            const table = [];
+            exports.Pool = class extends require('node:events') {
+                #hasEnded = false;
+                async end() { this.#hasEnded = true; }
+                async query(sql, values) {
+                    if (this.#hasEnded) throw new Error('The pool has ended.');
+                    await new Promise(setImmediate);
+                    const row = JSON.stringify(values);
+                    const rows = table.filter((other) => other === row);
+                    if (sql.startsWith('SELECT')) return { rows };
+                    if (rows.length > 0) throw new Error('The row violates the primary key.');
+                    table.push(row);
+                    console.log('Recorded', row);
+                    return { rows };
+                }
+            };`,
+        types: `
+            export declare class Pool {
+                constructor(config: { connectionString: string; connectionTimeoutMillis: number; query_timeout: number });
+                on(event: 'error', listener: (error: Error) => void): this;
+                query(sql: string, values: unknown[]): Promise<{ rows: unknown[] }>;
+                end(): Promise<void>;
+            }`,
+    },
     // As in the real package, the logger has no `info` method. It prints only in a process that was started with --log.
     '@nestjs/common': {
         code: `

@@ -30,19 +30,17 @@ import { observeShutdown } from './interruptedWork.js';
 observeShutdown();
 `;
 
-/** Follows the code of a service that locks in its `open`, and sends it SIGTERM once it has started. */
-const STOP_SERVICE = `
-const { log } = console;
-console.log = (message: string) => {
-    log(message);
-    if (message.includes('Container shop started')) process.kill(process.pid, 'SIGTERM');
-};
-`;
+/** Runs the toolkit page's service until a tick of its job has succeeded or failed. */
+const STOP_AFTER_TICK = `
+import { RunningWork } from 'pip-services4-redis-lock-node';
 
-const SERVICE_ENDINGS: Readonly<Record<string, string>> = {
-    'main.ts': INTERRUPT_SERVICE,
-    'discovery.ts': STOP_SERVICE,
-};
+console.error = (error: Error) => console.log('Caught:', error.message);
+const { run } = RunningWork.prototype;
+RunningWork.prototype.run = function (this: RunningWork, work) {
+    return run.call(this, work).finally(() => process.kill(process.pid, 'SIGTERM'));
+} as typeof run;
+void import('./shop.js');
+`;
 
 /** Precedes `container.run` in the README's service, as the toolkit page tells its reader. */
 const ADD_MEMORY_LOCK = `
@@ -121,32 +119,64 @@ RedisLock.prototype.acquireLock = async function (this: RedisLock, ...args: Para
     const [holder] = (await this.inspect(null, 'order:42')).holders;
     console.log('Trace id:', holder && 'traceId' in holder && holder.traceId);
 };
-void import('./orders.js');
+void import('./shop.js');
 `;
 
-/** Runs the toolkit page's timer in place of the README's component. The shutdown outlasts the timer's interval. */
+/** Replaces the interval of the toolkit page's timer. */
+const TICK_MS = 100;
+
+/** Runs the toolkit page's service, with a shutdown that outlasts the interval of its timer. */
 const INTERRUPT_TIMER = `
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Descriptor, Factory } from 'pip-services4-components-node';
-import { DefaultRedisLockFactory, RunningWork } from 'pip-services4-redis-lock-node';
-import { GracefulProcessContainer } from 'pip-services4-redis-lock-node/container';
-import { ArchiveJob } from './ArchiveJob.js';
+import { RunningWork } from 'pip-services4-redis-lock-node';
 import { observeShutdown } from './interruptedWork.js';
 
 observeShutdown();
 console.error = (error: Error) => console.log('Caught:', error.message);
 const { close } = RunningWork.prototype;
 RunningWork.prototype.close = function () {
-    return close.call(this).then(() => sleep(1500));
+    return close.call(this).then(() => sleep(${2 * TICK_MS}));
+};
+void import('./shop.js');
+`;
+
+/** Ticks three replicas of the toolkit page's job in turn, at three times of day. Each batch takes a minute. */
+const RUN_JOB_REPLICAS = `
+import { ConfigParams, Descriptor, FixedRateTimer, References } from 'pip-services4-components-node';
+import { lockProvider } from './AppLock.js';
+import { CompletedRuns } from './CompletedRuns.js';
+import { ArchiveJob } from './TimedArchiveJob.js';
+
+declare global {
+    var jobClock: number;
+}
+const ticks: (() => unknown)[] = [];
+FixedRateTimer.prototype.start = function () {
+    ticks.push(this.getCallback());
 };
 
-const factory = new Factory();
-factory.registerAsType(new Descriptor('shop', 'billing', '*', '*', '1.0'), ArchiveJob);
-const container = new GracefulProcessContainer('shop');
-container.addFactory(factory);
-container.addFactory(new DefaultRedisLockFactory());
-container.run(process.argv);
+void lockProvider.useFactory().then(async (lock) => {
+    for (let replica = 0; replica < 3; replica++) {
+        const [completedRuns, job] = [new CompletedRuns(), new ArchiveJob()];
+        completedRuns.configure(new ConfigParams());
+        job.setReferences(References.fromTuples(
+            Descriptor.fromString('pip-services:lock:redis:default:1.0'), lock,
+            Descriptor.fromString('shop:completed-runs:postgres:default:1.0'), completedRuns,
+        ));
+        await job.open();
+    }
+    for (const time of ['01:10', '01:30', '02:59']) {
+        globalThis.jobClock = Date.parse('2030-01-31T' + time + 'Z');
+        for (const tick of ticks) await tick();
+    }
+    await lock.close(null);
+});
 `;
+
+/** Makes the toolkit page's job use the clock of {@link RUN_JOB_REPLICAS}. */
+function withJobClock(job: string): string {
+    return job.replaceAll('Date.now()', 'jobClock').replace(/await sleep\(\d+\)/, 'jobClock += 60000');
+}
 
 /** Calls the hooks in the order of NestJS, whose scheduler still fires during `onModuleDestroy`. */
 const INTERRUPT_SCHEDULED_JOB = `
@@ -252,19 +282,24 @@ suite('Packed package', function () {
             project.write(name, text.replaceAll('localhost', server.host).replaceAll('6379', String(server.port)));
 
         const [, config = ''] = blocksOf('README.md', 'yaml');
-        const [configWithDiscovery = '', , configWithHttp = ''] = blocksOf('docs/toolkit.md', 'yaml');
+        const [shopConfig = ''] = blocksOf('docs/toolkit.md', 'yaml');
         write('config/config.yml', [config]);
-        write('config/discovery.yml', [configWithDiscovery]);
-        write('config/orders.yml', [configWithHttp]);
+        // No test may depend on how long the server has been up.
+        const withGracePeriod = (ms: number): string => shopConfig.replace(/grace_period: \d+/, `grace_period: ${ms}`);
+        write('config/shop.yml', [withGracePeriod(0)]);
+        write('config/inGracePeriod.yml', [withGracePeriod(3_600_000)]);
+        write('config/withoutJob.yml', [withGracePeriod(0).replace(/.*shop:job:.*/, '')]);
         write('config/memory.yml', [config.replace(':lock:redis:', ':lock:memory:')]);
         write('introduction.mjs', blocksOf('README.md', 'js'));
         for (const block of BLOCKS) {
             const [, name] = FILE_HEADER.exec(block) ?? [];
             if (name === undefined) continue;
             const code =
-                block.replace(SLEEP_IMPORT, "import { sleep } from './interruptedWork.js';") +
-                (SERVICE_ENDINGS[name] ?? '');
+                block
+                    .replace(SLEEP_IMPORT, "import { sleep } from './interruptedWork.js';")
+                    .replace(/TICK_MS = \d+/, `TICK_MS = ${TICK_MS}`) + (name === 'main.ts' ? INTERRUPT_SERVICE : '');
             write(name, [code]);
+            if (name === 'ArchiveJob.ts') write('TimedArchiveJob.ts', [withJobClock(block)]);
             if (name === 'main.ts')
                 write('withoutRedis.ts', [code.replace('container.run', `${ADD_MEMORY_LOCK}container.run`)]);
         }
@@ -278,6 +313,8 @@ suite('Packed package', function () {
         project.write('interruptedWork.ts', read('test/docs/interruptedWork.ts'));
         project.write('interruptController.ts', INTERRUPT_CONTROLLER);
         project.write('interruptTimer.ts', INTERRUPT_TIMER);
+        project.write('stopAfterTick.ts', STOP_AFTER_TICK);
+        project.write('runJobReplicas.ts', RUN_JOB_REPLICAS);
         project.write('interruptScheduledJob.ts', INTERRUPT_SCHEDULED_JOB);
         project.write('breakConnection.ts', BREAK_CONNECTION);
         const express = blocksOf('docs/recipes.md', 'js').find((block) => block.includes('app.listen(3000)'));
@@ -376,9 +413,10 @@ suite('Packed package', function () {
                 assert.strictEqual(await server.scriptCalls(), callsBefore);
             });
 
-            test("runs the toolkit page's service through discovery", () => {
-                const output = project.node('out/discovery.js', '--config', 'config/discovery.yml');
-                assert.include(output, 'Charging order 42\n');
+            test("the toolkit page's service finds Redis through discovery, and starts during the grace period", () => {
+                const output = project.node('out/stopAfterTick.js', '--config', 'config/inGracePeriod.yml');
+                assert.include(output, 'Container shop started');
+                assert.match(output, /^Caught: .*grace.period/m);
             });
 
             test("passes the toolkit page's test of a component", () => {
@@ -405,24 +443,35 @@ suite('Packed package', function () {
             if (type === 'commonjs') return;
 
             test("the toolkit page's controller finishes the work of a client that has left before it exits", async () => {
-                const output = project.node('out/interruptController.js', '--config', 'config/orders.yml');
+                const output = project.node('out/interruptController.js', '--config', 'config/withoutJob.yml');
                 assert.include(output, 'Shipped order 42\nClosing the lock\n');
                 assert.deepEqual(await server.client.keys('*'), []);
             });
 
             test("the toolkit page's controller stores the request's trace id with the lock, or else a new one", () => {
-                const command = ['out/interruptController.js', '--config', 'config/orders.yml'];
+                const command = ['out/interruptController.js', '--config', 'config/withoutJob.yml'];
                 assert.match(project.node(...command), /^Trace id: [\da-f-]{36}$/m);
                 assert.include(project.node(...command, '--traced'), 'Trace id: from-client\n');
             });
 
-            test("the toolkit page's timer stops ticking at SIGTERM, and its job ends after the current batch", async () => {
-                assert.include(project.node('out/interruptTimer.js'), 'Archived batch 1\nClosing the lock\n');
+            test("the toolkit page's job runs once in each period, and records the period in which it has started", () => {
+                const batches = [1, 2, 3].map((batch) => `Archived batch ${batch}\n`).join('');
+                const runs = [1, 2, 3].map(
+                    (hour) => `${batches}Recorded ["archive","2030-01-31T0${hour}:00:00.000Z"]\n`,
+                );
+                assert.strictEqual(project.node('out/runJobReplicas.js'), runs.join(''));
+            });
+
+            test("the toolkit page's timer stops ticking at SIGTERM, and its job ends after the current batch, unrecorded", async () => {
+                const output = project.node('out/interruptTimer.js', '--config', 'config/shop.yml');
+                assert.include(output, 'Archived batch 1\nClosing the lock\n');
                 assert.deepEqual(await server.client.keys('*'), []);
             });
 
-            test("the toolkit page's timer catches the error of a tick", () => {
-                assert.include(project.node('out/interruptTimer.js', '--fail'), 'Caught: The work failed.\n');
+            test("the toolkit page's timer catches the error of a tick, and records nothing", () => {
+                const output = project.node('out/interruptTimer.js', '--config', 'config/shop.yml', '--fail');
+                assert.include(output, 'Caught: The work failed.\n');
+                assert.notInclude(output, 'Recorded');
             });
 
             test('the Express recipe finishes the work of a client that has left before it closes the lock', () => {
