@@ -5,6 +5,7 @@ import { assert } from 'chai';
 import { defaultTimeoutOptions, MultiSemaphore, Mutex, Semaphore, TimeoutError } from 'redis-semaphore';
 import { isLockError } from '../../src';
 import type { RedisLock } from '../../src';
+import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
@@ -99,11 +100,12 @@ interface Scenario {
 }
 
 suite('A call that has been translated with the migration tables', () => {
+    let server: RedisServer;
     let client: RedisServer['client'];
     let lock: RedisLock;
 
     setup(async () => {
-        const server = await RedisServer.start();
+        server = await RedisServer.start();
         client = server.client;
         lock = await openLock(server.settings);
     });
@@ -181,6 +183,38 @@ suite('A call that has been translated with the migration tables', () => {
             await assertBoth([[count(before), count(`lock.tryAcquire(null, key, { ${translate(old)} })`)]], [holders]);
         }
     });
+
+    for (const [column, keyPrefix] of ['', 'app:'].entries()) {
+        test(`and the old call exclude each other, if the old client has the keyPrefix "${keyPrefix}"`, async () => {
+            const oldClient = client.duplicate({ keyPrefix });
+            afterTest(() => oldClient.disconnect());
+            for (const [library, attempt] of [
+                ['redlock', 'new Redlock4([client], { retryCount: 0 }).lock(key, ttl)'],
+                ['redlock', 'new Redlock5([client], { retryCount: 0 }).acquire([key], ttl)'],
+                [
+                    'Mutex',
+                    'new Mutex(client, key, { lockTimeout: ttl, refreshInterval: 0, acquireAttemptsLimit: 1 }).acquire()',
+                ],
+            ] as const) {
+                const [, ...prefixes] =
+                    rowsOf('docs/recipes.md', 'Old lock').find(([cell]) => cell?.includes(library)) ??
+                    assert.fail(library);
+                const newLock = await openLock({
+                    ...server.settings,
+                    'options.key_prefix': prefixes[column]?.split('`')[1] ?? null,
+                });
+                const scope = { Redlock4, Redlock5, Mutex, client: oldClient, ttl: LONG_TTL_MS };
+                const tryOld = (key: string): Promise<unknown> =>
+                    runRecipe(`return ${attempt}.then(() => true, () => false);`, { ...scope, key });
+                const [oldKey, newKey] = [randomUUID(), randomUUID()];
+
+                assert.isTrue(await tryOld(oldKey), attempt);
+                assert.isNull(await newLock.tryAcquire(null, oldKey), attempt);
+                await newLock.acquire(null, newKey);
+                assert.isFalse(await tryOld(newKey), attempt);
+            }
+        });
+    }
 
     // Measuring these waits would take 10 s, and depend on the speed of the machine.
     test('passes the wait and the TTL of the old call', () => {
