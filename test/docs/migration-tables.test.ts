@@ -21,6 +21,7 @@ interface Retries {
 const requireUntyped = createRequire(__filename);
 const Redlock4 = requireUntyped('redlock4') as new (clients: object[]) => Retries;
 const Redlock5 = (requireUntyped('redlock5') as { default: new (clients: object[]) => { settings: Retries } }).default;
+const Bluebird: unknown = requireUntyped('bluebird');
 
 const LONG_TTL_MS = 600_000;
 /** A lock that is renewed after a third of this TTL survives a stall of 2 s. */
@@ -91,7 +92,22 @@ function mutexCalls([before, after]: Migration): Migration[] {
     });
 }
 
-const redlockCalls = (options: Migration): Migration[] => [redlockUsing(options), ...redlockAcquires(options)];
+function redlockDisposer([before, after]: Migration): Migration {
+    const call = 'disposer(keys, ttl)';
+    return [
+        catching(
+            `await Bluebird.using(new Redlock4([client], { ${before} }).${call}, work);`,
+            `error.name === 'LockError'`,
+        ),
+        catching(`await lock.${withOptions(translate(call), after)};`, translate('LockError')),
+    ];
+}
+
+const redlockCalls = (options: Migration): Migration[] => [
+    redlockUsing(options),
+    redlockDisposer(options),
+    ...redlockAcquires(options),
+];
 
 interface Scenario {
     readonly ttl?: number;
@@ -113,7 +129,7 @@ suite('A call that has been translated with the migration tables', () => {
     /** Runs the old and the new code of all migrations at once, each on its own key, and checks what each notes. */
     async function assertBoth(migrations: Migration[], expected: unknown[], scenario: Scenario = {}): Promise<void> {
         const { ttl = LONG_TTL_MS, prepare, duringWork } = scenario;
-        const libraries = { Redlock4, Redlock5, Mutex, Semaphore, MultiSemaphore, TimeoutError, isLockError };
+        const libraries = { Redlock4, Redlock5, Bluebird, Mutex, Semaphore, MultiSemaphore, TimeoutError, isLockError };
         const runs = migrations.flat().map(async (code) => {
             const name = randomUUID();
             const key = `mutex:${name}`; // A Mutex adds this prefix to its name.
@@ -148,6 +164,7 @@ suite('A call that has been translated with the migration tables', () => {
             ...redlockCalls(['retryCount: 2, retryDelay: 25', `${translate('retryDelay')}: 50`]),
             ...mutexCalls(option('acquireAttemptsLimit: 1')),
             ...mutexCalls(renamed('acquireTimeout', 50)),
+            ...mutexCalls(['acquireAttemptsLimit: 2, retryInterval: 25', `${translate('retryInterval')}: 50`]),
         ];
         await assertBoth(migrations, ['busy', 'still locked'], { prepare: (key) => client.set(key, 'other') });
     });
@@ -182,6 +199,53 @@ suite('A call that has been translated with the migration tables', () => {
             const before = old.replace(')', ', { acquireAttemptsLimit: 1, refreshInterval: 0 }).tryAcquire()');
             await assertBoth([[count(before), count(`lock.tryAcquire(null, key, { ${translate(old)} })`)]], [holders]);
         }
+    });
+
+    test('tells two holds of a key apart, and names their key', async () => {
+        const holdTwice = (variable: string, acquire: string, id: string, keys: string): string => `
+            const ids = new Set();
+            for (const _ of [1, 2]) {
+                const ${variable} = await ${acquire};
+                ids.add(${id});
+                note(${keys} === key);
+                await (${variable}.release?.() ?? ${variable}.unlock());
+            }
+            note(ids.size);`;
+        const [acquire, id] = [`lock.${translate('acquire(keys, ttl)')}`, translate('lock.value')];
+        const migrations: Migration[] = [
+            [
+                holdTwice('lock', 'new Redlock4([client]).lock(key, ttl)', 'lock.value', 'lock.resource[0]'),
+                holdTwice('lease', acquire, id, `${translate('lock.resource')}[0]`),
+            ],
+            [
+                holdTwice('lock', 'new Redlock5([client]).acquire(keys, ttl)', 'lock.value', 'lock.resources[0]'),
+                holdTwice('lease', acquire, id, `${translate('lock.resources')}[0]`),
+            ],
+        ];
+        await assertBoth(migrations, [true, true, 2]);
+    });
+
+    test('recognizes a refusal by a strict comparison', async () => {
+        const attempt = withOptions(translate('mutex.tryAcquire()'), translate('acquireAttemptsLimit: 1'));
+        const migration: Migration = [
+            'note(await new Mutex(client, name, { acquireAttemptsLimit: 1 }).tryAcquire() === false);',
+            `note(await lock.${attempt} ${translate('=== false')});`,
+        ];
+        await assertBoth([migration], [true, 'still locked'], { prepare: (key) => client.set(key, 'other') });
+    });
+
+    test('takes no lock after its signal has aborted', async () => {
+        const call = 'mutex.acquire(signal)';
+        const aborted = (code: string, isAbort: string): string =>
+            `const signal = AbortSignal.abort(); await ${code}.catch((error) => note(${isAbort}));`;
+        const migration: Migration = [
+            aborted(call.replace('mutex', 'new Mutex(client, name)'), 'error === signal.reason'),
+            aborted(
+                `lock.${withOptions(translate('mutex.acquire()'), translate(call))}`,
+                `isLockError(error, 'LOCK_ABORTED')`,
+            ),
+        ];
+        await assertBoth([migration], [true]);
     });
 
     for (const [column, keyPrefix] of ['', 'app:'].entries()) {
@@ -222,7 +286,7 @@ suite('A call that has been translated with the migration tables', () => {
         const valueOf = (name: string, code: string): number => Number(new RegExp(`${name}: (\\w+)`).exec(code)?.[1]);
         assert.equal(valueOf('timeout', translate('lock(keys, ttl)')), waitOf(new Redlock4([client])));
         for (const code of [
-            ...['acquire(keys, ttl)', 'using(keys, ttl, routine)'].map(translate),
+            ...['acquire(keys, ttl)', 'using(keys, ttl, routine)', 'disposer(keys, ttl)'].map(translate),
             recipeWith('// After:'),
         ]) {
             assert.equal(valueOf('timeout', code), waitOf(new Redlock5([client]).settings), code);
