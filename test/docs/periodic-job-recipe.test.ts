@@ -1,4 +1,5 @@
 /** Runs the periodic job as printed, on three replicas whose clocks and ticks the test controls. */
+import { EventEmitter } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import { assert } from 'chai';
 import { RunningWork } from '../../src';
@@ -16,12 +17,18 @@ interface Replica {
 }
 
 /** Stands in for PostgreSQL. It knows only the two statements that have run on a real server. */
-class FakePool {
+class FakePool extends EventEmitter {
     /** The recorded periods, in hours since 1970. */
     readonly hours: number[] = [];
     beforeStatement: (verb: string) => unknown = () => undefined;
+    #hasEnded = false;
+
+    async end(): Promise<void> {
+        this.#hasEnded = true;
+    }
 
     async query(sql: string, [, period]: [job: string, period: Date]): Promise<{ rows: unknown[] }> {
+        assert.isFalse(this.#hasEnded, 'The pool has ended');
         await setImmediate();
         await this.beforeStatement(sql.slice(0, sql.indexOf(' ')));
         const hour = period.getTime() / HOUR_MS;
@@ -55,7 +62,7 @@ suite('The periodic job recipe', () => {
         };
         const stop = await runRecipe(`${recipeWith('sendReportIfDue')} return stopReports;`, {
             lock: await openLock(redis.settings),
-            pool,
+            Pool: new Proxy(FakePool, { construct: () => pool }),
             RunningWork,
             reports: { send },
             console: { error: (error: unknown) => errors.push(error) },
@@ -117,6 +124,10 @@ suite('The periodic job recipe', () => {
         };
         await tickInTurn();
         assert.deepEqual(outcome(), { runs: 2, hours: [1, 3], errors: [] });
+    });
+
+    test("listens for the pool's error event, which would crash the process", () => {
+        assert.doesNotThrow(() => pool.emit('error', failure));
     });
 
     test('waits for the job and its record at shutdown, and stops ticking', async () => {
