@@ -17,13 +17,15 @@ suite('The transaction recipe', () => {
     let client: EventEmitter;
     let statements: string[];
 
-    function run(settle: () => void): Promise<unknown> {
+    function run(settle: () => void, timesOut?: RegExp): Promise<unknown> {
         const query = async (sql: string): Promise<object> => {
             await yieldToEventLoop();
+            if (timesOut?.test(sql)) throw new Error(`Timed out: ${sql}`);
             statements.push(`${sql.split(' ')[0]} ${(await isLocked(lock, KEY)) ? 'locked' : 'unlocked'}`);
             return { rows: [{ balance: 100 }] };
         };
-        const pool = { connect: () => Object.assign(client, { query, release: () => statements.push('release') }) };
+        const release = (destroy?: boolean): number => statements.push(destroy ? 'destroy' : 'release');
+        const pool = { connect: () => Object.assign(client, { query, release }) };
         const console = { error: () => undefined };
         return runRecipe(recipeWith("'COMMIT'"), { lock, context: null, pool, payments: { settle }, console });
     }
@@ -43,6 +45,11 @@ suite('The transaction recipe', () => {
     test("listens for the connection's error event, which would crash the process, until it returns the client", async () => {
         await run(() => client.emit('error', new Error('Connection terminated unexpectedly')));
         assert.strictEqual(client.listenerCount('error'), 0);
+    });
+
+    test('closes a connection whose rollback has timed out, and throws the first error', async () => {
+        assert.match(String(await run(() => undefined, /UPDATE|ROLLBACK/).catch(String)), /Timed out: UPDATE/);
+        assert.deepEqual(statements, ['BEGIN locked', 'SELECT locked', 'destroy']);
     });
 
     test('rolls back if the lock is lost', async () => {
