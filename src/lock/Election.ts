@@ -15,8 +15,8 @@ export type Cleanup = () => unknown;
  * - Keep working until `lease.signal` aborts. If you run several loops, wait for all of them, even after one has
  *   thrown. A plain `Promise.all` does not wait: see "Run several loops" in docs/recipes.md.
  * - Start the work, and return a {@link Cleanup} function that stops it. A callback that throws must first stop what it
- *   has started, because it has returned no cleanup. If a step of the start can fail, use the first way, and stop the
- *   work in a `finally` block.
+ *   has started, because it has returned no cleanup. If a step of the start can fail, catch its error, stop the work,
+ *   and rethrow the error.
  *
  * Await all work in the callback or in its cleanup. Work that is not awaited can outlast the term, and overlap with the
  * next leader.
