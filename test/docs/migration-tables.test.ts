@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { createRequire } from 'node:module';
 import { assert } from 'chai';
-import { defaultTimeoutOptions, MultiSemaphore, Mutex, Semaphore, TimeoutError } from 'redis-semaphore';
+import { defaultTimeoutOptions, MultiSemaphore, Mutex, RedlockMutex, Semaphore, TimeoutError } from 'redis-semaphore';
 import { isLockError } from '../../src';
 import type { RedisLock } from '../../src';
 import { afterTest } from '../support/hooks';
@@ -252,13 +252,12 @@ suite('A call that has been translated with the migration tables', () => {
         test(`and the old call exclude each other, if the old client has the keyPrefix "${keyPrefix}"`, async () => {
             const oldClient = client.duplicate({ keyPrefix });
             afterTest(() => oldClient.disconnect());
+            const options = { lockTimeout: LONG_TTL_MS, refreshInterval: 0, acquireAttemptsLimit: 1 };
             for (const [library, attempt] of [
                 ['redlock', 'new Redlock4([client], { retryCount: 0 }).lock(key, ttl)'],
                 ['redlock', 'new Redlock5([client], { retryCount: 0 }).acquire([key], ttl)'],
-                [
-                    'Mutex',
-                    'new Mutex(client, key, { lockTimeout: ttl, refreshInterval: 0, acquireAttemptsLimit: 1 }).acquire()',
-                ],
+                ['Mutex', 'new Mutex(client, key, options).acquire()'],
+                ['RedlockMutex', 'new RedlockMutex([client], key, options).acquire()'],
             ] as const) {
                 const [, ...prefixes] =
                     rowsOf('docs/recipes.md', 'Old lock').find(([cell]) => cell?.includes(library)) ??
@@ -267,7 +266,7 @@ suite('A call that has been translated with the migration tables', () => {
                     ...server.settings,
                     'options.key_prefix': prefixes[column]?.split('`')[1] ?? null,
                 });
-                const scope = { Redlock4, Redlock5, Mutex, client: oldClient, ttl: LONG_TTL_MS };
+                const scope = { Redlock4, Redlock5, Mutex, RedlockMutex, client: oldClient, options, ttl: LONG_TTL_MS };
                 const tryOld = (key: string): Promise<unknown> =>
                     runRecipe(`return ${attempt}.then(() => true, () => false);`, { ...scope, key });
                 const [oldKey, newKey] = [randomUUID(), randomUUID()];
