@@ -7,7 +7,7 @@ import { assert } from 'chai';
 import { Redis } from 'ioredis';
 import type { Lease, RedisLock } from '../../../src';
 import { FINAL_REPLY_TIMEOUT_MS } from '../../../src/acquire/Acquisition';
-import { ToolkitLeaseRegistry } from '../../../src/lock/ToolkitLeaseRegistry';
+import { ToolkitLeaseRegistry } from '../../../src/lock/toolkit/ToolkitLeaseRegistry';
 import { createClientId } from '../../../src/store/holderId';
 import { POLL_INTERVAL_MS, RESERVATION_TTL_MS } from '../../../src/store/LockStore';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { isNativeError } from 'node:util/types';
-import { traceIdOf } from '../context';
+import { traceIdOf } from '../../context';
 import {
     badArgument,
     errorCode,
@@ -14,17 +14,17 @@ import {
     leaseEndedError,
     reasonOf,
     toCallerError,
-} from '../errors';
-import type { AcquireRequest } from '../request/AcquireRequest';
-import { Acquisition } from '../acquire/Acquisition';
-import { LeaseHandle } from '../lease/LeaseHandle';
-import { onAbort } from '../lease/signals';
-import type { Session } from '../session/Session';
-import type { Telemetry } from '../observability/Telemetry';
-import { Backoff } from '../util/retry';
-import { monotonicNow, sleep, startTimer, stopTimer } from '../util/time';
+} from '../../errors';
+import type { AcquireRequest } from '../../request/AcquireRequest';
+import { Acquisition } from '../../acquire/Acquisition';
+import { LeaseHandle } from '../../lease/LeaseHandle';
+import { onAbort } from '../../lease/signals';
+import type { Session } from '../../session/Session';
+import type { Telemetry } from '../../observability/Telemetry';
+import { Backoff } from '../../util/retry';
+import { monotonicNow, sleep, startTimer, stopTimer } from '../../util/time';
 import type { Cleanup, ElectedCallback, Election } from './Election';
-import { unstartedWorkError } from './unstartedWork';
+import { unstartedWorkError } from '../unstartedWork';
 
 /** After the callback has failed, other candidates get this long to take over. */
 const FAILED_TERM_BACKOFF_MS = 1000;

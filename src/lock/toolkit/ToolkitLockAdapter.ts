@@ -1,11 +1,11 @@
-import { traceIdOf, validateContext } from '../context';
-import type { LockContext } from '../context';
-import { formatKeys, toCallerError } from '../errors';
-import { validateKey } from '../keys';
-import type { LeaseHandle } from '../lease/LeaseHandle';
-import { acquireOrNull, acquireOrThrow } from './dispatch';
+import { traceIdOf, validateContext } from '../../context';
+import type { LockContext } from '../../context';
+import { formatKeys, toCallerError } from '../../errors';
+import { validateKey } from '../../keys';
+import type { LeaseHandle } from '../../lease/LeaseHandle';
+import { acquireOrNull, acquireOrThrow } from '../dispatch';
 import type { ILock } from './ILock';
-import type { SessionManager } from './SessionManager';
+import type { SessionManager } from '../SessionManager';
 import { ToolkitLeaseRegistry } from './ToolkitLeaseRegistry';
 
 const RETRY_BUDGET = 'options.retries × options.retry_timeout';

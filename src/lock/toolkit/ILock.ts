@@ -1,4 +1,4 @@
-import type { LockContext } from '../context';
+import type { LockContext } from '../../context';
 
 /**
  * The lock contract of the pip-services4 toolkit, structurally compatible with `ILock` in pip-services4-logic-node.

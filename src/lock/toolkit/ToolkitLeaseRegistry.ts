@@ -1,6 +1,6 @@
-import { isContextObject, traceIdOf } from '../context';
-import type { LockContext } from '../context';
-import type { Lease } from '../lease/Lease';
+import { isContextObject, traceIdOf } from '../../context';
+import type { LockContext } from '../../context';
+import type { Lease } from '../../lease/Lease';
 
 /**
  * Many callers let their locks expire and never call `releaseLock`, so their leases would pile up in the registry. Once

@@ -1,4 +1,4 @@
-import type { Lease } from '../lease/Lease';
+import type { Lease } from '../../lease/Lease';
 
 /**
  * Stops the work that an {@link ElectedCallback} has started. It runs at the end of the leadership, and may be async.
