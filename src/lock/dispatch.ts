@@ -15,7 +15,7 @@ import type { Telemetry } from '../observability/Telemetry';
 import { validatedKeys, validatedRequest } from '../request/AcquireRequest';
 import type { AcquireRequest, RawAcquireCall } from '../request/AcquireRequest';
 import type { SessionManager } from './SessionManager';
-import { explainTimeout, logTimeout } from './timeouts';
+import { explainTimeout, logTimeout } from './timeoutMessages';
 
 /** @param timeoutOrigin the setting that determined the timeout, to be named in `LOCK_TIMEOUT` */
 export function acquireOrThrow(
