@@ -1,6 +1,6 @@
-# Unit tests of config/alerts.yml, for `promtool test rules`. A `source` label marks the series of the toolkit's
+# Unit tests of examples/alerts.yml, for `promtool test rules`. A `source` label marks the series of the toolkit's
 # exporter. The others are OpenTelemetry's: a and b as its own exporter names them, c as a Collector does.
-rule_files: [../../config/alerts.yml]
+rule_files: [../../examples/alerts.yml]
 evaluation_interval: 30s
 tests:
     - name: Healthy services raise nothing, with many followers or without elections

@@ -90,7 +90,7 @@ suite('Documentation', () => {
 });
 
 suite('Sample configuration', () => {
-    for (const file of readdirSync(join(ROOT, 'config')).filter((name) => name !== 'alerts.yml')) {
+    for (const file of readdirSync(join(ROOT, 'config'))) {
         test(`${file} is valid`, () => configureLockFrom(join(ROOT, 'config', file)));
     }
 });

@@ -14,7 +14,7 @@ import { blocksOf, PAGES, proseOf, read, ROOT } from './pages';
 /** Catches files that are packed by mistake. It is not a budget for code or documentation. */
 const MAX_UNPACKED_BYTES = 2_000_000;
 const PUBLISHED_FILE =
-    /^(obj\/src\/.+\.(js|d\.ts)|(config|docs)\/[\w-]+\.(yml|md|svg)|examples\/.+\.(ts|md)|(README|CHANGELOG|CONTRIBUTING|SECURITY)\.md|LICENSE|package\.json)$/;
+    /^(obj\/src\/.+\.(js|d\.ts)|(config|docs)\/[\w-]+\.(yml|md|svg)|examples\/.+\.(ts|md|yml)|(README|CHANGELOG|CONTRIBUTING|SECURITY)\.md|LICENSE|package\.json)$/;
 
 /** A block that starts with `// name.ts` is a complete file. Any other is a snippet, which runs inside a function. */
 const FILE_HEADER = /^\/\/ ([\w.]+\.ts)\n/;

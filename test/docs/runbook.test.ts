@@ -23,7 +23,7 @@ function exportedSeries(name: string, type: string): string {
 }
 
 function definedAlerts(): string[] {
-    return read('config/alerts.yml').match(/(?<=alert: )\w+/g) ?? [];
+    return read('examples/alerts.yml').match(/(?<=alert: )\w+/g) ?? [];
 }
 
 suite('The monitoring page', () => {
@@ -42,7 +42,7 @@ suite('The monitoring page', () => {
             ['count', 'min', 'max', 'average'].map((suffix) => series.replace(/\{.*/, '').replace('*', suffix)),
         );
         // open-telemetry.test.ts checks the names that only OpenTelemetry exports.
-        const rules = read('config/alerts.yml').replaceAll(/redis_lock_(\w+_total|acquire_duration)\b/g, '');
+        const rules = read('examples/alerts.yml').replaceAll(/redis_lock_(\w+_total|acquire_duration)\b/g, '');
         const queried = rules.match(/\b(exec|redis_lock)_\w+/g) ?? assert.fail('There are no rules.');
         assert.includeMembers(documented, queried);
     });

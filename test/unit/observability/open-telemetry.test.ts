@@ -205,7 +205,7 @@ suite('OpenTelemetry', () => {
         await lock.acquire(null, 'key');
         const text = await scrape();
         const patterns =
-            read('config/alerts.yml').match(/\bredis_lock_\w+(\(\w+\)\?\w*)?/g) ?? assert.fail('No rules.');
+            read('examples/alerts.yml').match(/\bredis_lock_\w+(\(\w+\)\?\w*)?/g) ?? assert.fail('No rules.');
         assert.deepEqual(
             patterns.filter((pattern) => !new RegExp(`^${pattern}[ {]`, 'm').test(text)),
             [],
