@@ -199,6 +199,36 @@ suite('Lookups in components that open, close and fail', () => {
         }
     });
 
+    suite('a credential that the store no longer has', () => {
+        for (const topology of ALL_TOPOLOGIES) {
+            for (const [dropped, remaining] of Object.entries({
+                'the user': { password: 'default-secret' },
+                'the user and the password': {},
+            })) {
+                test(`is not used again, if it is ${dropped} (${topology})`, async () => {
+                    const lock = await connect(topology);
+                    stores['credential store'].entries.set('login', [remaining]);
+                    for (const { client } of servers) {
+                        afterTest(() => client.call('ACL', 'SETUSER', 'default', 'nopass'));
+                        if ('password' in remaining) await client.call('ACL', 'SETUSER', 'default', '>default-secret');
+                        await client.call('ACL', 'DELUSER', 'app');
+                    }
+                    await lock.withLock(null, 'key', { timeout: 15_000 }, () => undefined);
+                });
+            }
+        }
+
+        test('is not used again, if it is that of the Sentinels', async () => {
+            await sentinel.client.call('ACL', 'SETUSER', 'watcher', 'on', '>sentinel-secret', '&*', '+@all');
+            stores['credential store'].entries.set('sentinels', [{ username: 'watcher', password: 'sentinel-secret' }]);
+            const lock = await connect('sentinel', { 'sentinel_credential.store_key': 'sentinels' });
+            stores['credential store'].entries.set('sentinels', [{}]);
+            await sentinel.client.call('ACL', 'DELUSER', 'watcher');
+            await reconnect(lock);
+            await waitFor(async () => /sub=1 .*user=default/.test(String(await sentinel.client.client('LIST'))));
+        });
+    });
+
     suite('while only one of the two lookups fails', () => {
         for (const [service] of SERVICES) {
             test(`the client keeps both its address and its password, if the ${service} fails`, async () => {

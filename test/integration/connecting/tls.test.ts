@@ -1,4 +1,3 @@
-import { execFileSync } from 'node:child_process';
 import { createPrivateKey } from 'node:crypto';
 import { once } from 'node:events';
 import fs, { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -10,6 +9,7 @@ import { assert } from 'chai';
 import { Cluster, Redis } from 'ioredis';
 import { isTransientError } from '../../../src';
 import { assertAbandonedRequestIsDiscarded, openConnection } from '../../support/connections';
+import { createCertificate } from '../../support/certificate';
 import { afterTest } from '../../support/hooks';
 import { openLock } from '../../support/locks';
 import type { Settings } from '../../support/locks';
@@ -31,17 +31,8 @@ suite('TLS', () => {
     let sentinelSettings: Settings;
     let clusterSettings: Settings;
 
-    /** Writes a self-signed certificate that has DNS names but no IP address, as those of managed services do. */
-    function createCertificate(name: string): [certificateFile: string, keyFile: string] {
-        const files = [join(directory, `${name}.crt`), join(directory, `${name}.key`)] as const;
-        const key = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-keyout', files[1]];
-        const names = ['-subj', `/CN=${name}`, '-addext', 'subjectAltName=DNS:localhost,DNS:redis.example'];
-        execFileSync('openssl', ['req', '-x509', '-days', '2', ...key, ...names, '-out', files[0]], { stdio: 'pipe' });
-        return [...files];
-    }
-
     suiteSetup(async () => {
-        const [certificate, key] = createCertificate('server');
+        const [certificate, key] = createCertificate(directory, 'server');
         const files = `tls-cert-file ${certificate}\ntls-key-file ${key}\ntls-ca-cert-file ${certificate}`;
         const start = async (config: string, ...args: string[]): Promise<Settings> => {
             const withTls = (port: number): string => `tls-port ${port + TLS_PORT_OFFSET}\n${files}\n${config}`;
@@ -129,7 +120,11 @@ suite('TLS', () => {
     }
 
     for (const [description, overrides, message] of [
-        ['an unknown CA', () => ({ 'options.tls.ca': createCertificate('other')[0] }), /certificate.*options\.tls/],
+        [
+            'an unknown CA',
+            () => ({ 'options.tls.ca': createCertificate(directory, 'other')[0] }),
+            /certificate.*options\.tls/,
+        ],
         ['a wrong server name', () => ({ 'options.tls.servername': 'other.example' }), /certificate.*other\.example/],
         [
             'a Cluster certificate that does not match',
@@ -293,7 +288,7 @@ suite('TLS', () => {
 
     test('reconnects with renewed certificate files', async () => {
         const lock = await openLock({ ...settings, ...sentinelSettings });
-        createCertificate('server');
+        createCertificate(directory, 'server');
         for (const server of servers.slice(0, 2)) await server.restart();
         await waitFor(() => lock.tryAcquireLock(null, 'key', 30_000).catch(() => false));
     });
