@@ -319,4 +319,43 @@ suite('A standalone client whose lookups change', () => {
         endPause();
         assert.strictEqual(client.status, 'reconnecting');
     });
+
+    suite('and whose own connection asks for TLS', () => {
+        const OWN_SETTINGS: Settings[] = [
+            { 'connection.tls': true },
+            { 'connection.ssl': true },
+            { 'connection.protocol': 'rediss' },
+            { 'connection.uri': 'rediss://placeholder' },
+            { 'connection.uri': 'redis://placeholder?tls=true' },
+            // A template with an unset variable has no host.
+            { 'connection.uri': 'rediss://:6379' },
+        ];
+        for (const own of OWN_SETTINGS) {
+            test(`keeps TLS whatever the entry overwrites, with ${JSON.stringify(own)}`, async () => {
+                for (const entry of [
+                    { uri: 'redis://A', protocol: 'tcp' },
+                    { uri: '', host: 'A', protocol: '', tls: '', ssl: '' },
+                ] as Record<string, string>[]) {
+                    setEntries(entry, ALICE);
+                    assert.strictEqual(await connectionOf(create(own)), 'A TLS auth alice first ');
+                }
+            });
+
+            test(`rejects an entry that turns TLS off, with ${JSON.stringify(own)}`, async () => {
+                setEntries({ uri: 'redis://A', tls: 'false', ssl: 'false' }, ALICE);
+                const { message } = await assertRejects(create(own).open(null), 'BAD_OPTION');
+                assert.match(message, new RegExp(`^connection.tls turns TLS off, but .*${Object.keys(own)[0]}`));
+                assert.isEmpty(wiretaps.A.recordings);
+            });
+        }
+
+        test('keeps TLS when it moves', async () => {
+            setEntries('rediss://A', ALICE);
+            const lock = create({ 'connection.protocol': 'rediss' });
+            await lock.open(null);
+            setEntries({ host: 'B', protocol: 'tcp' }, ALICE);
+            await wiretaps.A.stop();
+            await waitFor(() => connectionOf(lock), 'B TLS auth alice first ');
+        });
+    });
 });
