@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 
-const STDERR = 2;
+export const STDERR = 2;
 const COLUMN_GAP = '  ';
 const TERMINAL_WIDTH = 100;
 
