@@ -1,4 +1,4 @@
-import { writeFileSync } from 'node:fs';
+import { closeSync, writeFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 
 export const STDERR = 2;
@@ -44,6 +44,25 @@ export function writeStderr(text: string): void {
     } catch {
         // Standard error is closed, so there is nowhere to report this.
     }
+}
+
+/**
+ * Keeps Node.js from resetting the standard streams when it exits. It would restore the modes that they had at its
+ * start, although another process may have changed them since, for example to hide a password. Node.js 20 also aborts
+ * if the terminal is gone. Node.js skips a stream that is closed.
+ *
+ * Do not call this after {@link print}, which makes a pipe non-blocking and relies on that reset.
+ */
+export function closeStandardStreamsAtExit(): void {
+    process.on('exit', () => {
+        for (const descriptor of [0, 1, 2]) {
+            try {
+                closeSync(descriptor);
+            } catch {
+                // A network file system can report an earlier write error here, which must not change the exit code.
+            }
+        }
+    });
 }
 
 /** Aligns rows in columns. */
