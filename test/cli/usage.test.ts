@@ -21,6 +21,12 @@ suite('redis-lock usage', () => {
         assert.strictEqual(exitCode, 0);
     });
 
+    test('-h as the last argument prints the help', async () => {
+        const { stdout, exitCode } = await runCli(['run', '-h']);
+        assert.include(stdout, '--permits');
+        assert.strictEqual(exitCode, 0);
+    });
+
     test('docs/cli.md mentions every command and option', () => {
         const guide = read('docs/cli.md');
         for (const command of createProgram().commands) {
@@ -33,7 +39,16 @@ suite('redis-lock usage', () => {
         lst: "unknown command 'lst' (Did you mean list?)",
         'list --ttl 1000': "unknown option '--ttl'",
         'run key': "missing required argument 'command'",
-        'run key node --version': "unknown option '--version'",
+        'run key node --version': 'Expected one key, then "--"',
+        'run key echo job --timeout 300': 'A launcher such as',
+        'run key df -h': 'Expected one key, then "--"',
+        'run -- nice true': 'Expected one key, then "--"',
+        'run key --key-prefix -- true': "'--key-prefix <prefix>' argument missing",
+        'run key --key-prefix --try -- true': "'--key-prefix <prefix>' argument missing",
+        'inspect key --key-prefix --json': "'--key-prefix <prefix>' argument missing",
+        'run key -h host -- df -h': 'To select a host',
+        '-h host release key': 'To select a host',
+        'run key --tyr -- df -h': "unknown option '--tyr'",
         'run key --ttl 30s -- true': 'Expected a non-negative integer',
         'run key --try --timeout 5 -- true': "'--try' cannot be used with option '--timeout <ms>'",
         'list --uri http://localhost': 'connection.uri',
