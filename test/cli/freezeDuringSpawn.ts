@@ -7,7 +7,8 @@ const { spawn } = childProcess;
 Object.assign(childProcess, {
     spawn(...args: Parameters<typeof spawn>) {
         const child = spawn(...args);
-        blockEventLoop(3100);
+        // The CLI starts its watchdog first, as `/bin/sh`.
+        if (args[0] !== '/bin/sh') blockEventLoop(3100);
         return child;
     },
 });
