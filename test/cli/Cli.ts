@@ -6,7 +6,7 @@ import { constants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterTest } from '../support/hooks';
 
-const BINARY = join(__dirname, '../../src/bin/redis-lock.js');
+export const BINARY = join(__dirname, '../../src/bin/redis-lock.js');
 
 /** Nothing listens on this port. */
 export const UNREACHABLE_URI = 'redis://127.0.0.1:1';

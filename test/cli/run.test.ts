@@ -1,11 +1,13 @@
-import { spawnSync } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { constants, readFileSync } from 'node:fs';
 import { assert } from 'chai';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
-import { Cli, UNREACHABLE_URI, uriOf, writeConfig } from './Cli';
+import { BINARY, Cli, UNREACHABLE_URI, uriOf, writeConfig } from './Cli';
 import type { CliOptions } from './Cli';
 
 /** Short enough that a renewal, and with it the discovery of a loss, comes within a second. */
@@ -144,6 +146,12 @@ suite('redis-lock run', () => {
         const daemon = 'while kill -0 $PPID 2>/dev/null; do sleep 0.05; done; echo survived';
         const { stdout } = await run('daemon', '--', 'sh', '-c', `(${daemon}) &`).result();
         assert.strictEqual(stdout, 'survived\n');
+    });
+
+    test('works without /bin/sh, and passes on every argument after the first --', async () => {
+        const env = { NODE_OPTIONS: `--require ${JSON.stringify(require.resolve('./hideShell'))}` };
+        const cli = new Cli(['run', 'no-shell', '--', 'echo', 'a', '--', '-h', '--try'], { uri: uriOf(server), env });
+        assert.deepEqual(await cli.result(), { stdout: 'a -- -h --try\n', stderr: '', exitCode: 0 });
     });
 
     test('forwards a signal to the command and its children', async () => {
@@ -350,16 +358,6 @@ suite('redis-lock run', () => {
             }),
         );
 
-        test(
-            'after SIGTERM, the lock is released only when every process has ended',
-            withAndWithoutTerminal(async (terminal) => {
-                const job = await startJob({ terminal, ignores: 'TERM' });
-                process.kill(job.cliPid, 'SIGTERM');
-                await assertEndsBeforeRelease(job);
-                assert.strictEqual(await job.cli.exited, 143);
-            }),
-        );
-
         /** Runs a script in which `$WORKER` starts a process that would run for a long time. */
         async function startWorker(key: string, script: string, options: CliOptions, ttl = SHORT_TTL): Promise<Job> {
             const command = ['sh', '-c', `echo "supervisor $PPID "; ${script}`];
@@ -392,6 +390,106 @@ suite('redis-lock run', () => {
                 }),
             );
         }
+
+        test('a lost lock ends a daemon that only its environment links to the command', async () => {
+            const job = await startWorker('marked', '(setsid sh -c "$WORKER" &); exec sleep 1000', {});
+            await server.client.del(job.key);
+            await waitFor(() => isRunning(job.cliPid), false);
+            assert.isFalse(isRunning(job.jobPid));
+        });
+
+        test("spares a service to which a process manager has copied the command's environment", async () => {
+            const cli = await startScript('env | grep REDIS_LOCK_RUN; exec sleep 1000', 'manager');
+            await waitFor(() => /=\d+\n/.test(cli.stdout));
+            const variable = cli.stdout.split('\n')[1] ?? '';
+            const manager = spawn('sh', ['-c', `${variable} sh -c 'echo $$; exec cat'; true`]);
+            afterTest(() => manager.stdin.end());
+            const servicePid = Number(await once(manager.stdout, 'data'));
+            cli.kill('SIGTERM');
+            await cli.exited;
+            assert.isTrue(isRunning(servicePid));
+        });
+
+        test("SIGKILL for run also kills the command's process group", async () => {
+            const job = await startWorker('killed', 'sh -c "$WORKER"; true', {});
+            job.cli.kill('SIGKILL');
+            await waitFor(() => isRunning(job.jobPid), false);
+        });
+
+        test('SIGKILL after SIGTERM also kills the command of a nested run', async () => {
+            const worker = `trap "echo ignored" TERM; echo "worker $$ "; while :; do sleep 0.1; done`;
+            const env = { NODE: process.execPath, BINARY, WORKER: worker };
+            const job = await startWorker('outer', '"$NODE" "$BINARY" run inner -- sh -c "$WORKER" 2>&-', { env });
+            job.cli.kill('SIGTERM');
+            await waitFor(() => job.cli.stdout.includes('ignored'));
+            job.cli.kill('SIGKILL');
+            await waitFor(() => isRunning(job.jobPid), false);
+        });
+
+        suite('after SIGTERM has ended the shell of a worker', () => {
+            /** The worker reports each SIGTERM, and ends when it reads a line. */
+            async function startDraining(key: string, terminal: boolean): Promise<Job> {
+                const worker = `trap "echo draining" TERM; echo "worker $$ "; until read line; do :; done; echo drained`;
+                const job = await startWorker(key, 'sh -c "$WORKER"; true', { terminal, env: { WORKER: worker } });
+                process.kill(job.cliPid, 'SIGTERM');
+                await waitFor(() => job.cli.stdout.includes('draining'));
+                await waitForRenewal(key);
+                return job;
+            }
+
+            test(
+                'the worker gets no second signal, and keeps the lock until it ends',
+                withAndWithoutTerminal(async (terminal) => {
+                    const job = await startDraining(`draining:${terminal}`, terminal);
+                    await waitForRenewal(job.key);
+                    job.cli.write('\n');
+                    await assertEndsBeforeRelease(job);
+                    assert.strictEqual(await job.cli.exited, 143);
+                    assert.deepEqual(job.cli.stdout.match(/drain\w+/g), ['draining', 'drained']);
+                }),
+            );
+
+            test('a lost lock still terminates the worker', async () => {
+                const job = await startDraining('draining:lost', false);
+                await server.client.del(job.key);
+                await waitFor(() => job.cli.stdout.match(/draining/g)?.length, 2);
+                job.cli.write('\n');
+                assert.strictEqual(await job.cli.exited, 76);
+            });
+
+            test('Ctrl-C still terminates the worker', async () => {
+                const env = {
+                    WORKER: `trap '' INT; trap 'trap - TERM; echo draining' TERM; echo "worker $$ "; until read line; do :; done`,
+                };
+                const job = await startWorker('draining:int', 'sh -c "$WORKER"; true', { terminal: true, env });
+                process.kill(job.cliPid, 'SIGTERM');
+                await waitFor(() => job.cli.stdout.includes('draining'));
+                job.cli.write('\x03');
+                await assertEndsBeforeRelease(job);
+            });
+
+            test('a worker that was stopped ends too', async () => {
+                const job = await startWorker('draining:stopped', 'sh -c "$WORKER"; true', {});
+                process.kill(job.jobPid, 'SIGSTOP');
+                await waitFor(() => stateOf(job.jobPid), 'T');
+                job.cli.kill('SIGTERM');
+                await assertEndsBeforeRelease(job);
+            });
+
+            test('a process that has missed the signal gets it once its parent has exited', async () => {
+                const parent = `trap 'sh -c "$LATE" & read line; exit' TERM; echo "worker $$ "; read line`;
+                const env = { WORKER: parent, LATE: 'echo "late $$ "; exec sleep 1000' };
+                const job = await startWorker('draining:late', 'sh -c "$WORKER"; true', { env });
+                job.cli.kill('SIGTERM');
+                await waitFor(() => /late \d+ /.test(job.cli.stdout));
+                const latePid = Number(/late (\d+) /.exec(job.cli.stdout)?.[1]);
+                afterTest(() => isRunning(latePid) && process.kill(latePid));
+                await waitForRenewal(job.key);
+                assert.isTrue(isRunning(latePid));
+                job.cli.write('\n');
+                await assertEndsBeforeRelease({ ...job, jobPid: latePid });
+            });
+        });
 
         test('a lost lock spares the rest of the pipeline', async () => {
             const launcher = 'set -m; "$@" | { head -n 2; sh -c "echo reading; cat" && echo spared; }';
@@ -488,6 +586,37 @@ suite('redis-lock run', () => {
             const job = await startJob({ terminal: true, ignores: 'HUP' });
             job.cli.kill('SIGKILL');
             await assertEndsBeforeRelease(job);
+        });
+
+        test('a run that waits does not make the output of the holder non-blocking', async () => {
+            const script = '"$@" run shared -- true & read line; grep -h ^flags /proc/$$/fdinfo/1 /proc/$$/fdinfo/2';
+            const cli = run('shared', '--', 'sh', '-c', script, 'sh', process.execPath, BINARY);
+            await waitFor(() => cli.stderr.includes('Waiting for lock'));
+            cli.endInput('\n');
+            const flags = (await cli.result()).stdout.match(/\d+/g) ?? [];
+            assert.deepEqual(
+                flags.map((octal) => Number.parseInt(octal, 8) & constants.O_NONBLOCK),
+                [0, 0],
+            );
+        });
+
+        test('does not undo a change of the terminal mode when it exits', async () => {
+            const launcher = '"$@" & read; stty -echo; kill $!; wait; stty -a';
+            const { cli } = await startWorker('mode', 'sh -c "$WORKER"', { terminal: true, launcher });
+            cli.write('\n');
+            assert.match((await cli.result()).stdout, /\s-echo\s/);
+        });
+
+        test("exits with the command's code after the terminal has closed", async () => {
+            const env = { STATUS_FILE: writeConfig('') };
+            // In its own session, run gets no SIGHUP, like a background job that its shell has left behind.
+            const launcher = `trap '' HUP; setsid "$@"; echo $? > "$STATUS_FILE"`;
+            const args = ['run', 'hangup', '--', 'sh', '-c', 'echo started; cat; exit 7'];
+            const cli = new Cli(args, { uri: uriOf(server), terminal: true, launcher, env });
+            await waitFor(() => cli.stdout.includes('started'));
+            cli.kill('SIGKILL');
+            await waitFor(() => readFileSync(env.STATUS_FILE, 'utf8'));
+            assert.strictEqual(readFileSync(env.STATUS_FILE, 'utf8'), '7\n');
         });
 
         test('the command can prompt on the terminal', async () => {
