@@ -8,7 +8,8 @@ import {
     RENEW_BY_OWNER,
     TRANSFER,
 } from '../../src/store/redis/scripts';
-import { FakeRedis, WRITE_COMMANDS } from '../simulation/FakeRedis';
+import { FakeRedis } from '../simulation/FakeRedis';
+import { WRITE_COMMANDS } from '../simulation/lua';
 import type { Reply } from '../simulation/lua';
 import { MemoizedScript } from './MemoizedScript';
 import type { Edit } from './mutants';

@@ -11,29 +11,41 @@ export type Reply = string | number | null | Reply[];
 /** Executes a Redis command. */
 export type Call = (name: string, ...args: string[]) => Reply;
 
+export const WRITE_COMMANDS = new Set(['del', 'pexpire', 'set', 'zadd', 'zrem', 'zremrangebyscore']);
+const NONDETERMINISTIC_COMMANDS = new Set(['info', 'pttl', 'time']);
+
 const L = lauxlib.luaL_newstate();
 const KEYS = to_luastring('KEYS');
 const ARGV = to_luastring('ARGV');
 /** The Lua registry reference of each compiled script, by its source. */
 const compiled = new Map<string, number>();
 let redis: Call = () => null;
+/**
+ * What the running script has done so far. The interpreter enforces the rule of Redis 6.2 with
+ * `lua-replicate-commands no`: a script may write after a nondeterministic command only if it has called
+ * `redis.replicate_commands` before its first write.
+ */
+const history = new Set<'write' | 'nondeterministic' | 'replicate_commands'>();
 
 // Load only libraries that Redis provides. The io library would also open stdin.
 for (const name of ['base', 'math', 'string', 'table'] as const) {
     lualib[`luaopen_${name}`](L);
     lua.lua_setglobal(L, to_luastring(name));
 }
-lua.lua_createtable(L, 0, 2);
+lua.lua_createtable(L, 0, 3);
 // No command that the scripts send through pcall can fail here, so both share one implementation.
 for (const name of ['call', 'pcall']) {
     lua.lua_pushjsfunction(L, redisCall);
     lua.lua_setfield(L, -2, to_luastring(name));
 }
+lua.lua_pushjsfunction(L, replicateCommands);
+lua.lua_setfield(L, -2, to_luastring('replicate_commands'));
 lua.lua_setglobal(L, to_luastring('redis'));
 
 /** Runs a script as Redis does, with KEYS, ARGV and `redis.call`. */
 export function runScript(call: Call, source: string, keys: string[], args: string[]): Reply {
     redis = call;
+    history.clear();
     if (!compiled.has(source)) {
         if (lauxlib.luaL_loadstring(L, to_luastring(source)) !== 0) throw new Error(lua.lua_tojsstring(L, -1));
         compiled.set(source, lauxlib.luaL_ref(L, lua.LUA_REGISTRYINDEX));
@@ -54,12 +66,30 @@ function redisCall(): number {
     const args: string[] = [];
     for (let index = 2; index <= lua.lua_gettop(L); index += 1) args.push(argumentAt(index));
     try {
-        push(redis(argumentAt(1), ...args));
+        const name = argumentAt(1);
+        recordCommand(name);
+        push(redis(name, ...args));
         return 1;
     } catch (error) {
         push((error as Error).message);
         return lua.lua_error(L);
     }
+}
+
+/** Implements `redis.replicate_commands`. */
+function replicateCommands(): number {
+    if (!history.has('write')) history.add('replicate_commands');
+    return 0;
+}
+
+/** @throws if the script may not run this command after those in its {@link history} */
+function recordCommand(name: string): void {
+    if (NONDETERMINISTIC_COMMANDS.has(name)) history.add('nondeterministic');
+    if (!WRITE_COMMANDS.has(name)) return;
+    if (history.has('nondeterministic') && !history.has('replicate_commands')) {
+        throw new Error(`${name} follows a nondeterministic command, without redis.replicate_commands`);
+    }
+    history.add('write');
 }
 
 /** Reads an argument of a command. Unlike in a reply, a number keeps its fraction. */

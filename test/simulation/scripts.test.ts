@@ -21,6 +21,16 @@ suite('The scripts, in an order that a simulation rarely produces', () => {
     });
 });
 
+suite('With lua-replicate-commands no', () => {
+    // The client ignores a failure of this script, so no simulation would notice one.
+    test("a renewal extends the record of a holder's acquisition", () => {
+        const redis = new FakeRedis(() => Date.UTC(2030, 0) * 1000);
+        redis.call('zadd', 'acquired', '1', 'holder');
+        redis.call('eval', RENEW_ACQUIRED.text, '1', 'acquired', 'holder', '3000');
+        assert.strictEqual(redis.call('pttl', 'acquired'), 3000);
+    });
+});
+
 suite('A script that fails halfway', () => {
     const keys = [...scriptKeysFor('key')];
     const holderWith = (weight: number): string => `host:1:1:${weight}+20;weight=${weight};at=0`;

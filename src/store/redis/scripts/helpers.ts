@@ -31,13 +31,17 @@ export const RETAINED_MARK = 0;
 /** The server has restarted, and grants no locks for another `remaining` milliseconds. */
 export type GraceReply = [status: 'grace', remaining: number];
 
+/**
+ * INFO, PTTL and TIME are nondeterministic. Before Redis 5, or with `lua-replicate-commands no`, a script may write
+ * after them only if it has run this statement before its first write.
+ */
+export const ALLOW_NONDETERMINISM = 'if redis.replicate_commands then redis.replicate_commands() end';
+
 export const GRACE_PERIOD_HELPER = `
 -- Returns how many ms of the grace period remain. The grace period is over if the result is not positive.
 local function graceRemaining(gracePeriod, isBestEffort)
     if not gracePeriod then return 0 end
-    -- INFO and TIME are nondeterministic. Before Redis 5, or with 'lua-replicate-commands no', a script may write after
-    -- them only if it has called replicate_commands.
-    if redis.replicate_commands then redis.replicate_commands() end
+    ${ALLOW_NONDETERMINISM}
     local info = (isBestEffort and redis.pcall or redis.call)('info', 'server')
     if type(info) ~= 'string' then return 0 end
     -- The reported uptime can be up to one second too high, so subtract that second.
@@ -70,7 +74,7 @@ local RESERVATION_BATCH = 64
 -- poll. A flood of polls would make the client miss its next reservation, and be evicted again.
 local MAX_EVICTION_NOTIFICATIONS = 1000
 
-if redis.replicate_commands then redis.replicate_commands() end
+${ALLOW_NONDETERMINISM}
 local time = redis.call('time')
 local nowMs = time[1] * 1000 + math.floor(time[2] / 1000)
 local nowMicros = time[1] * 1000000 + time[2]

@@ -38,6 +38,7 @@
  * - Renewals, releases, handoffs and claims of reservations must work when Redis has reached `maxmemory`. Only a new
  *   lock may be refused then. Redis checks the memory limit only for the first write of a script. So that write must be
  *   a command that is allowed at the limit, such as ZREM.
+ * - A script that writes after INFO, PTTL or TIME needs ALLOW_NONDETERMINISM, which HELPERS includes.
  * - HELPERS caches the value of the lock key in lockValue. After HELPERS, write the lock key only through setLock,
  *   which keeps lockValue up to date.
  * - Store a higher total of extra permits before you add a member to holdersKey, and a lower total after you remove

@@ -1,6 +1,6 @@
 /* Read index.ts first. It describes the keys, and the rules for changing a script. */
 import { defineScript } from '../../../connect/Script';
-import { GRACE_PERIOD_HELPER, HELPERS, RETAINED_MARK } from './helpers';
+import { ALLOW_NONDETERMINISM, GRACE_PERIOD_HELPER, HELPERS, RETAINED_MARK } from './helpers';
 
 /**
  * Extends a lease. An exclusive holder passes only the lock key. A shared holder passes all keys, and so does a holder
@@ -20,6 +20,7 @@ import { GRACE_PERIOD_HELPER, HELPERS, RETAINED_MARK } from './helpers';
  * - A caller that neither held the lock nor could reclaim it has gained nothing.
  */
 export const RENEW = defineScript(`
+${ALLOW_NONDETERMINISM}
 -- Fast path: an exclusive lock.
 if #KEYS == 1 and redis.call('get', KEYS[1]) == ARGV[1] then
     redis.call('pexpire', KEYS[1], math.max(redis.call('pttl', KEYS[1]), tonumber(ARGV[2])))
@@ -101,6 +102,7 @@ return 1
  * nothing has changed.
  */
 export const RENEW_ACQUIRED = defineScript(`
+${ALLOW_NONDETERMINISM}
 local score = redis.call('zscore', KEYS[1], ARGV[1])
 -- A resent request can arrive after the holder has released the lock. The holder then has no entry, or one that is
 -- marked as retained for minHoldTime. Do not extend acquiredKey then, or it could outlast the lock key.
