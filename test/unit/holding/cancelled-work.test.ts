@@ -40,6 +40,8 @@ suite('Work that fails under withLock', () => {
         "any error whose cause is the signal's reason": ({ signal }) =>
             Promise.reject(new Error('The query failed.', { cause: signal.reason })),
         'an AbortError without a cause': () => Promise.reject(abortError()),
+        'the AbortError of got, whose cause is an empty object': () =>
+            Promise.reject(Object.assign(new Error('Aborted.', { cause: {} }), { name: 'AbortError' })),
         'the CanceledError of axios': () => Promise.reject(Object.assign(new Error(), { name: 'CanceledError' })),
         'the LOCK_ABORTED of a nested call': (lease) => lock.acquire(lease, 'other', { signal: lease.signal }),
         'an AbortError, after releasing the lease itself': (lease) =>
@@ -53,6 +55,15 @@ suite('Work that fails under withLock', () => {
             assert.include(recorder.traces, 'redis_lock.critical_section: LOCK_LOST');
         });
     }
+
+    test('is LOCK_LOST if the loss has cancelled it through the signal of a nested lease', async () => {
+        const call = lock.withLock(null, 'key', async (outer) => {
+            const nested = await lock.acquire(outer, 'key');
+            store.loseLock('key');
+            await sleepUntilAborted(nested);
+        });
+        await assertRejects(call, 'LOCK_LOST');
+    });
 
     test('is LOCK_LOST if the deadline has passed before any timer could fire', async () => {
         const call = lock.withLock(null, 'key', { ttl: 300 }, () => {
@@ -68,9 +79,10 @@ suite('Work that fails under withLock', () => {
     });
 
     test('keeps the AbortError of another signal, although the lock was lost', async () => {
-        const signal = AbortSignal.abort('The client has left.');
-        const call = runAfterLoss(() => sleepUntilAborted({ signal }));
-        await assertRejects(call, 'ABORT_ERR');
+        for (const reason of ['The client has left.', new Error('The client has left.'), undefined]) {
+            const call = runAfterLoss(() => sleepUntilAborted({ signal: AbortSignal.abort(reason) }));
+            await assertRejects(call, 'ABORT_ERR');
+        }
     });
 
     test('keeps an AbortError if the lock was not lost', async () => {
