@@ -3,6 +3,7 @@ import { isNativeError } from 'node:util/types';
 import { traceIdOf } from '../../context';
 import {
     badArgument,
+    describeThrown,
     errorCode,
     formatKeys,
     isAbortError,
@@ -247,7 +248,7 @@ export class LeaderElection implements Election {
             }
         } catch (error) {
             if (isEndOfTerm(error, signal, lease.abortReason)) return true;
-            const cause = isNativeError(error) ? error : new Error(String(error));
+            const cause = isNativeError(error) ? error : new Error(describeThrown(error));
             this.#telemetry.count('election.failed_terms');
             const subject = { context: lease, keys: lease.keys };
             this.#telemetry.reportError(subject, cause, 'The leader callback for %s failed', formatKeys(lease.keys));
