@@ -1,7 +1,7 @@
 /* Checks the number and order of arguments. Users of other lock libraries are used to different signatures. */
-import { validateContext } from '../context';
+import { traceIdOf, validateContext } from '../context';
 import type { LockContext } from '../context';
-import { badArgument, formatValue } from '../errors';
+import { badArgument, formatValue, withTraceId } from '../errors';
 import { normalizeKeys } from '../keys';
 import type { LockKeys } from '../keys';
 import type { AcquireOptions } from './AcquireOptions';
@@ -21,18 +21,23 @@ export function parseCallbackArgs<Callback>(
     keys: LockKeys,
     args: CallbackArgs<Callback>,
 ): [AcquireOptions, Callback] {
-    const [options = {}, callback] = args.length === 1 ? [{}, args[0]] : args;
-    if (typeof callback === 'function') {
-        rejectSurplusArgument(method, args.at(2));
-        return [options, callback];
+    try {
+        const [options = {}, callback] = args.length === 1 ? [{}, args[0]] : args;
+        if (typeof callback === 'function') {
+            rejectSurplusArgument(method, args.at(2));
+            return [options, callback];
+        }
+        // The caller may have omitted the context or the keys, so that the callback has taken their place. Check those
+        // arguments first, because their errors say what is missing.
+        validateContext(context);
+        normalizeKeys(context, keys);
+        const name = method === 'campaign' ? 'onElected' : 'callback';
+        if (typeof options === 'function')
+            throw badArgument(name, 'must be the last argument. Put the options before it.');
+        throw badArgument(name, `must be a function, and the last argument, but is ${formatValue(callback)}.`);
+    } catch (error) {
+        throw withTraceId(error, traceIdOf(context));
     }
-    // The caller may have omitted the context or the keys, so that the callback has taken their place. Check those
-    // arguments first, because their errors say what is missing.
-    validateContext(context);
-    normalizeKeys(context, keys);
-    const name = method === 'campaign' ? 'onElected' : 'callback';
-    if (typeof options === 'function') throw badArgument(name, 'must be the last argument. Put the options before it.');
-    throw badArgument(name, `must be a function, and the last argument, but is ${formatValue(callback)}.`);
 }
 
 /**
