@@ -8,6 +8,12 @@ import type { Lease } from '../../lease/Lease';
  */
 const MAX_TRACKED_ENTRIES = 10_000;
 
+/** The registry never forgets a lease that is held, and reports it if more than this many are. */
+export const MAX_EXPECTED_HELD_LEASES = 10_000;
+
+/** Counting the held leases visits every entry, so at least this many leases are added between two counts. */
+const MIN_ADDS_BETWEEN_COUNTS = 100;
+
 /** Above this many leases on one key, the oldest is evicted if it has expired. */
 const MAX_ENTRIES_PER_KEY = 100;
 
@@ -92,6 +98,13 @@ export class ToolkitLeaseRegistry<Held extends Lease = Lease> {
      * before.
      */
     #evictionCursor: Iterator<[string, Entry<Held>[]], undefined> | undefined;
+    readonly #onTooManyHeld: ((lease: Held) => void) | undefined;
+    #addsUntilCount = 0;
+
+    /** @param onTooManyHeld called once, with the newest lease, if more than {@link MAX_EXPECTED_HELD_LEASES} are held */
+    constructor(onTooManyHeld?: (lease: Held) => void) {
+        this.#onTooManyHeld = onTooManyHeld;
+    }
 
     /**
      * Awaits an `acquireLock` or `tryAcquireLock` call, and stores its lease for `releaseLock`.
@@ -130,6 +143,8 @@ export class ToolkitLeaseRegistry<Held extends Lease = Lease> {
         }
         if (this.#entryCount > MAX_TRACKED_ENTRIES) this.#evictExpired();
         else this.#evictionCursor = undefined;
+        this.#addsUntilCount -= 1;
+        if (this.#addsUntilCount <= 0 && this.#entryCount > MAX_EXPECTED_HELD_LEASES) this.#countHeldLeases(lease);
     }
 
     /** Removes and returns the lease that a release by this context refers to. */
@@ -185,6 +200,13 @@ export class ToolkitLeaseRegistry<Held extends Lease = Lease> {
         if (mayHaveRequested || this.#refusedContexts.has(context)) return [];
         const traceId = traceIdOf(context);
         return traceId === undefined ? [] : entries.filter(({ caller }) => traceIdOf(caller) === traceId);
+    }
+
+    /** Nothing tells the registry when a lease expires, so it counts again when the limit could have been exceeded. */
+    #countHeldLeases(newest: Held): void {
+        const room = MAX_EXPECTED_HELD_LEASES - this.heldLeases().length;
+        this.#addsUntilCount = room < 0 ? Infinity : Math.max(room + 1, MIN_ADDS_BETWEEN_COUNTS);
+        if (room < 0) this.#onTooManyHeld?.(newest);
     }
 
     #evictExpired(): void {

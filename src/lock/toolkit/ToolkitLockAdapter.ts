@@ -6,7 +6,7 @@ import type { LeaseHandle } from '../../lease/LeaseHandle';
 import { acquireOrNull, acquireOrThrow } from '../dispatch';
 import type { ILock } from './ILock';
 import type { SessionManager } from '../SessionManager';
-import { ToolkitLeaseRegistry } from './ToolkitLeaseRegistry';
+import { MAX_EXPECTED_HELD_LEASES, ToolkitLeaseRegistry } from './ToolkitLeaseRegistry';
 
 const RETRY_BUDGET = 'options.retries × options.retry_timeout';
 const MAX_LOGGED_KEYS = 10;
@@ -18,7 +18,7 @@ const MAX_LOGGED_KEYS = 10;
  */
 export class ToolkitLockAdapter implements ILock {
     readonly #sessions: SessionManager;
-    readonly #leases = new ToolkitLeaseRegistry<LeaseHandle>();
+    readonly #leases = new ToolkitLeaseRegistry<LeaseHandle>((lease) => this.#warnOfHeldLocks(lease));
 
     constructor(sessions: SessionManager) {
         this.#sessions = sessions;
@@ -88,6 +88,14 @@ export class ToolkitLockAdapter implements ILock {
             'Raise or remove options.retries to wait longer.';
         this.#sessions.telemetry.warnOnce({ context, keys: key }, message, timeout, RETRY_BUDGET, budget);
         return budget;
+    }
+
+    #warnOfHeldLocks({ context, keys }: LeaseHandle): void {
+        const message =
+            'More than %d locks from acquireLock or tryAcquireLock are held. ' +
+            'Each takes about 2 kB of memory until it is released or expires. If you never release them, use tryAcquire, ' +
+            'as pip-services4-redis-lock-node shows under "Suppress duplicates" in docs/recipes.md.';
+        this.#sessions.telemetry.warnOnce({ context, keys }, message, MAX_EXPECTED_HELD_LEASES);
     }
 
     #warnOfSharedContext(context: LockContext, key: string): void {
