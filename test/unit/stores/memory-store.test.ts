@@ -9,6 +9,7 @@ import { lockContract } from '../../contract/lockContract';
 import { assertRejects } from '../../support/assertRejects';
 import { createLock, openLock } from '../../support/locks';
 import { isLocked, waitForWaiters } from '../../support/lockState';
+import { realTime, stubTime } from '../../support/stubTime';
 import { openObservedLock, TelemetryRecorder } from '../../support/telemetry';
 import { waitFor } from '../../support/waitFor';
 
@@ -98,6 +99,24 @@ suite('MemoryStore', () => {
         await lease.release();
         assert.isTrue((await waiting).isHeld());
     });
+
+    for (const [description, options] of [
+        ['an exclusive lock', {}],
+        ['a semaphore', { permits: 2 }],
+    ] as const) {
+        test(`serves each waiter for ${description} when the lease before it expires`, async () => {
+            // A waiter that relies on its periodic poll, or sleeps until the end of a reservation, never wakes up.
+            stubTime({ startTimer: (delay, action) => realTime.startTimer(delay > 200 ? Infinity : delay, action) });
+            const lock = await openLock({}, store);
+            const lease = await lock.acquire(null, 'key');
+            const waiting = Array.from({ length: 5 }, () =>
+                lock.acquire(null, 'key', { ...options, ttl: 100, autoRenew: false }),
+            );
+            await waitForWaiters(lock, 'key', waiting.length);
+            await lease.release();
+            await Promise.all(waiting);
+        });
+    }
 
     suite('loseLock', () => {
         test('aborts every holder at once, renewed or not', async () => {
