@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { assert } from 'chai';
 import { isTransientError } from '../../../src';
-import type { Lease } from '../../../src';
+import type { Lease, RedisLock } from '../../../src';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
 import { lockContract } from '../../contract/lockContract';
 import { assertRejects } from '../../support/assertRejects';
@@ -117,6 +117,46 @@ suite('MemoryStore', () => {
             await Promise.all(waiting);
         });
     }
+
+    suite('lets the event loop run during a loop of', () => {
+        const CALLS: Record<string, (lock: RedisLock, lease: Lease, round: number) => Promise<unknown>> = {
+            withLock: (lock) => lock.withLock(null, 'free', () => undefined),
+            'successful tries': (lock, _lease, round) => lock.tryAcquireLock(null, `free:${round}`, 60_000),
+            'refused tries': (lock) => lock.tryAcquire(null, 'key'),
+            resume: (lock) => lock.resume(null, 'key', 'stranger'),
+            'lock.renew': (lock) => lock.renew(null, 'key', 'job', 60_000),
+            'lease.renew': (_lock, lease) => lease.renew(),
+            'renewals of a lost lease': (_lock, lease) => (store.loseLock('key'), assertRejects(lease.renew())),
+            forceRelease: (lock) => lock.forceRelease(null, 'key', { owner: 'stranger' }),
+            inspect: (lock) => lock.inspect(null, 'key'),
+            list: (lock) => lock.list(null, 'nothing'),
+            checkHealth: (lock) => lock.checkHealth(null),
+        };
+        for (const [description, call] of Object.entries(CALLS)) {
+            test(description, async () => {
+                const lock = await openLock({}, store);
+                const lease = await lock.acquire(null, 'key', { owner: 'job' });
+                for (const phase of ['first', 'second']) {
+                    const loop = { hasRun: false };
+                    setImmediate(() => (loop.hasRun = true));
+                    for (let round = 0; round < 1000 && !loop.hasRun; round++) await call(lock, lease, round);
+                    assert.isTrue(loop.hasRun, `the ${phase} time`);
+                }
+            });
+        }
+    });
+
+    test('finishes a few calls without the event loop, so that a test can advance fake timers past them', async () => {
+        const lock = await openLock({}, store);
+        // More calls in total than the store answers in one iteration of the event loop.
+        for (let tick = 0; tick < 100; tick++) {
+            let hasRun = false;
+            const nextIteration = new Promise((resolve) => void setImmediate(() => resolve((hasRun = true))));
+            await lock.withLock(null, 'key', (lease) => lease.renew());
+            assert.isFalse(hasRun);
+            await nextIteration;
+        }
+    });
 
     suite('loseLock', () => {
         test('aborts every holder at once, renewed or not', async () => {
