@@ -83,7 +83,8 @@ export interface Election {
      * Ends the candidacy. A leader's `lease.signal` aborts, and the lock is released once the callback and its cleanup
      * have finished. Resolves after that, and never rejects.
      *
-     * Do not await `resign` inside the callback, because each would wait for the other. Use `lease.release()` there.
+     * To step down inside the callback, call `resign` without awaiting it, or each would wait for the other.
+     * `lease.release()` frees the lock at once, so the cleanup would run beside the next leader.
      *
      * It is bound to its election, so it can be passed on, as in `process.on('SIGTERM', election.resign)`.
      */
