@@ -29,7 +29,7 @@ const SHORT_TTL_MS = 3000;
 
 /** Returns the code that the tables give for a piece of old code. */
 function translate(old: string): string {
-    const rows = ['redlock', 'redis-semaphore'].flatMap((header) => rowsOf('docs/recipes.md', header));
+    const rows = ['redlock', 'redis-semaphore'].flatMap((header) => rowsOf('docs/migration.md', header));
     const row = rows.find(([cell]) => cell?.includes(`\`${old}\``));
     return row?.[1]?.split('`')[1] ?? assert.fail(`No row translates ${old}`);
 }
@@ -260,7 +260,7 @@ suite('A call that has been translated with the migration tables', () => {
                 ['RedlockMutex', 'new RedlockMutex([client], key, options).acquire()'],
             ] as const) {
                 const [, ...prefixes] =
-                    rowsOf('docs/recipes.md', 'Old lock').find(([cell]) => cell?.includes(library)) ??
+                    rowsOf('docs/migration.md', 'Old lock').find(([cell]) => cell?.includes(library)) ??
                     assert.fail(library);
                 const newLock = await openLock({
                     ...server.settings,

@@ -317,7 +317,7 @@ suite('Packed package', function () {
         project.write('runJobReplicas.ts', RUN_JOB_REPLICAS);
         project.write('interruptScheduledJob.ts', INTERRUPT_SCHEDULED_JOB);
         project.write('breakConnection.ts', BREAK_CONNECTION);
-        const express = blocksOf('docs/recipes.md', 'js').find((block) => block.includes('app.listen(3000)'));
+        const express = blocksOf('docs/shutdown.md', 'js').find((block) => block.includes('app.listen(3000)'));
         project.write('out/interruptRoute.mjs', `${INTERRUPT_ROUTE}${express}`);
         for (const [name, { code, types }] of Object.entries(FRAMEWORKS)) {
             project.write(`node_modules/${name}/package.json`, '{ "main": "index.js" }');

@@ -2,9 +2,11 @@ import { compileFunction } from 'node:vm';
 import { assert } from 'chai';
 import { blocksOf } from './pages';
 
+const RECIPE_PAGES = ['docs/recipes.md', 'docs/shutdown.md', 'docs/migration.md'];
+
 /** Returns the recipe that contains a text, without its imports and `export` keywords. It must have no types. */
 export function recipeWith(text: string): string {
-    const blocks = ['js', 'ts'].flatMap((language) => blocksOf('docs/recipes.md', language));
+    const blocks = RECIPE_PAGES.flatMap((page) => [...blocksOf(page, 'js'), ...blocksOf(page, 'ts')]);
     const recipe = blocks.find((block) => block.includes(text)) ?? assert.fail(text);
     return recipe.replaceAll(/^(import .*|export )/gm, '');
 }
