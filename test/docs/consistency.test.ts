@@ -40,9 +40,14 @@ suite('Documentation', () => {
         assert.deepEqual(brokenLinks, []);
     });
 
-    test("lets the README's service wait for longer than the lock of a crashed predecessor lasts", () => {
-        const [, ttl, timeout] = /\{ ttl: (\d+), timeout: (\d+) \}/.exec(blocksOf('README.md', 'ts').join()) ?? [];
-        assert.isAbove(Number(timeout), Number(ttl));
+    test("lets the README's component wait for longer than a crashed holder's lock and the grace period last", () => {
+        const readme = read('README.md');
+        const [, ttl, timeout] = /acquireLock\(.*, (\d+), (\d+)\)/.exec(readme) ?? [];
+        const [, retryTimeout, retries] = /retry_timeout: (\d+)\s+retries: (\d+)/.exec(readme) ?? [];
+        const [, gracePeriod] = /grace_period: (\d+)/.exec(read('docs/toolkit.md')) ?? [];
+        assert.isAtLeast(Number(gracePeriod), Number(ttl));
+        assert.isAbove(Number(timeout), Number(gracePeriod) + 1000);
+        assert.isAtLeast(Number(retries) * Number(retryTimeout), Number(timeout));
     });
 
     test("gives the toolkit page's service a grace period that covers its TTL, and that a request outlasts", () => {

@@ -23,12 +23,31 @@ const IMPORT = /^import .*\n/gm;
 const BLOCKS = PAGES.flatMap((page) => blocksOf(page, 'ts'));
 const SNIPPETS = BLOCKS.filter((block) => !FILE_HEADER.test(block));
 
-/** Follows the code of the README's service, whose work then sends SIGTERM. */
-const INTERRUPT_SERVICE = `
-import { observeShutdown } from './interruptedWork.js';
+/** Runs the README's component in a container, with the factories that the README and the page on unit tests name. */
+const RUN_BILLING = `
+import { ConfigParams, Context, Descriptor, Factory } from 'pip-services4-components-node';
+import { Container } from 'pip-services4-container-node';
+import { DefaultRedisLockFactory } from 'pip-services4-redis-lock-node';
+import { Billing } from './Billing.js';
+import { ConfigurableDiscovery } from './billingDiscovery.js';
+import { memoryLockFactory } from './memoryLockFactory.js';
 
-observeShutdown();
+const [config = '', password] = process.argv.slice(2);
+const context = Context.fromTraceId('docs');
+const billing = new Billing();
+const factory = new Factory();
+factory.registerAsType(new Descriptor('pip-services', 'discovery', 'memory', '*', '1.0'), ConfigurableDiscovery);
+factory.register(new Descriptor('shop', 'billing', '*', '*', '1.0'), () => billing);
+
+const container = new Container('shop');
+container.addFactory(factory);
+container.addFactory(new DefaultRedisLockFactory());
+container.addFactory(memoryLockFactory);
+container.readConfigFromFile(context, config, ConfigParams.fromTuples('REDIS_PASS', password));
+void container.open(context).then(() => billing.charge(context)).then(() => container.close(context));
 `;
+
+const BILLING_ENTRY = '- descriptor: "shop:billing:default:default:1.0"';
 
 /** Runs the toolkit page's service until a tick of its job has succeeded or failed. */
 const STOP_AFTER_TICK = `
@@ -40,12 +59,6 @@ RunningWork.prototype.run = function (this: RunningWork, work) {
     return run.call(this, work).finally(() => process.kill(process.pid, 'SIGTERM'));
 } as typeof run;
 void import('./shop.js');
-`;
-
-/** Precedes `container.run` in the README's service, as the toolkit page tells its reader. */
-const ADD_MEMORY_LOCK = `
-import { memoryLockFactory } from './memoryLockFactory.js';
-container.addFactory(memoryLockFactory);
 `;
 
 /** Sends SIGTERM to an HTTP server that is streaming a response that never ends. */
@@ -281,7 +294,7 @@ suite('Packed package', function () {
         const write = (name: string, [text = '']: readonly string[]): void =>
             project.write(name, text.replaceAll('localhost', server.host).replaceAll('6379', String(server.port)));
 
-        const [, config = ''] = blocksOf('README.md', 'yaml');
+        const config = `${blocksOf('README.md', 'yaml').join()}${BILLING_ENTRY}`;
         const [shopConfig = ''] = blocksOf('docs/toolkit.md', 'yaml');
         write('config/config.yml', [config]);
         // No test may depend on how long the server has been up.
@@ -294,17 +307,16 @@ suite('Packed package', function () {
         for (const block of BLOCKS) {
             const [, name] = FILE_HEADER.exec(block) ?? [];
             if (name === undefined) continue;
-            const code =
-                block
-                    .replace(SLEEP_IMPORT, "import { sleep } from './interruptedWork.js';")
-                    .replace(/TICK_MS = \d+/, `TICK_MS = ${TICK_MS}`) + (name === 'main.ts' ? INTERRUPT_SERVICE : '');
+            const code = block
+                .replace(SLEEP_IMPORT, "import { sleep } from './interruptedWork.js';")
+                .replace(/TICK_MS = \d+/, `TICK_MS = ${TICK_MS}`);
             write(name, [code]);
             if (name === 'ArchiveJob.ts') write('TimedArchiveJob.ts', [withJobClock(block)]);
-            if (name === 'main.ts')
-                write('withoutRedis.ts', [code.replace('container.run', `${ADD_MEMORY_LOCK}container.run`)]);
         }
         for (const [index, snippet] of SNIPPETS.entries()) write(`snippet${index}.ts`, [snippetToModule(snippet)]);
         project.write('fixtures.ts', read('test/docs/fixtures.ts'));
+        project.write('runBilling.ts', RUN_BILLING);
+        project.write('billingDiscovery.ts', read('examples/inventory-service/ConfigurableDiscovery.ts'));
         project.write('runSnippets.ts', RUN_SNIPPETS);
         project.write('runHttpServer.ts', RUN_HTTP_SERVER);
         project.write('keepAliveLoad.ts', read('test/docs/keepAliveLoad.ts'));
@@ -399,17 +411,20 @@ suite('Packed package', function () {
                 assert.include(project.node('out/runSnippets.js'), 'All snippets have run.');
             });
 
-            test("the README's service finishes its job after SIGTERM, and frees its key", async () => {
-                assert.include(project.node('out/main.js'), 'Charged order 42\nClosing the lock\n');
+            test("the README's component locks through discovery and the credential store, and frees its key", async () => {
+                await server.client.config('SET', 'requirepass', 'secret');
+                afterTest(() => server.client.config('SET', 'requirepass', ''));
+                const callsBefore = await server.scriptCalls();
+                const output = project.node('out/runBilling.js', 'config/config.yml', 'secret');
+                assert.include(output, 'Charging order 42\n');
+                assert.notInclude(output, 'WARN');
+                assert.isAbove(await server.scriptCalls(), callsBefore);
                 assert.deepEqual(await server.client.keys('*'), []);
             });
 
-            test("runs the README's service without Redis, with the toolkit page's factory", async () => {
+            test("runs the README's component without Redis, with the factory of the page on unit tests", async () => {
                 const callsBefore = await server.scriptCalls();
-                assert.include(
-                    project.node('out/withoutRedis.js', '--config', 'config/memory.yml'),
-                    'Charging order 42\n',
-                );
+                assert.include(project.node('out/runBilling.js', 'config/memory.yml'), 'Charging order 42\n');
                 assert.strictEqual(await server.scriptCalls(), callsBefore);
             });
 
