@@ -434,9 +434,13 @@ suite('Packed package', function () {
                 assert.match(output, /^Caught: .*grace.period/m);
             });
 
-            test("passes the toolkit page's test of a component", () => {
+            test('passes the sample tests of a component', () => {
                 const mocha = join(ROOT, 'node_modules/mocha/bin/mocha.js');
                 assert.include(project.node(mocha, '--ui', 'tdd', '--no-timeout', 'out/shipping.test.js'), '2 passing');
+            });
+
+            test('passes the sample tests of a lost lock and an outage under node:test', () => {
+                assert.include(project.node('--test-reporter', 'tap', 'out/failures.test.js'), '# pass 3\n');
             });
 
             for (const recipe of ['HttpEndpoint', 'HttpServer']) {
