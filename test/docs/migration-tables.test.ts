@@ -27,11 +27,16 @@ const LONG_TTL_MS = 600_000;
 /** A lock that is renewed after a third of this TTL survives a stall of 2 s. */
 const SHORT_TTL_MS = 3000;
 
-/** Returns the code that the tables give for a piece of old code. */
-function translate(old: string): string {
+/** Returns the table cell that translates a piece of old code. */
+function cellFor(old: string): string {
     const rows = ['redlock', 'redis-semaphore'].flatMap((header) => rowsOf('docs/migration.md', header));
     const row = rows.find(([cell]) => cell?.includes(`\`${old}\``));
-    return row?.[1]?.split('`')[1] ?? assert.fail(`No row translates ${old}`);
+    return row?.[1] ?? assert.fail(`No row translates ${old}`);
+}
+
+/** Returns the code that the tables give for a piece of old code. */
+function translate(old: string): string {
+    return cellFor(old).split('`')[1] ?? assert.fail(`No code translates ${old}`);
 }
 
 /** Adds options to a translated call. An option that the page translates into a whole call replaces the call. */
@@ -141,7 +146,9 @@ suite('A call that has been translated with the migration tables', () => {
             };
             await prepare?.(key);
             const variables = { name, key, keys: [key], ttl, timeout: 0, work, routine: work, callback: work };
-            await runRecipe(code, { ...libraries, ...variables, client, lock, note }).catch(note);
+            await runRecipe(code, { ...libraries, RedlockMutex, ...variables, client, lock, note, waitFor }).catch(
+                note,
+            );
             if (await client.exists(key)) note('still locked');
             assert.deepEqual(notes, expected, code);
         });
@@ -182,10 +189,12 @@ suite('A call that has been translated with the migration tables', () => {
             redlockUsing(['automaticExtensionThreshold: ttl * 2 / 3', '']),
             ...mutexCalls(both(ttl, ['refreshInterval: ttl / 3', ''])),
         ];
+        const neverInTime: Migration = ['refreshInterval: ttl * 100', translate('refreshInterval')];
         await Promise.all([
             assertBoth(renewed, ['worked'], scenario),
             assertBoth(redlockAcquires(option('retryCount: 0')), ['worked without a lock', 'release failed'], scenario),
             assertBoth(mutexCalls(both(ttl, option('refreshInterval: 0'))), ['worked without a lock'], scenario),
+            assertBoth(mutexCalls(both(ttl, neverInTime)), ['worked without a lock'], scenario),
         ]);
     });
 
@@ -232,6 +241,45 @@ suite('A call that has been translated with the migration tables', () => {
             `note(await lock.${attempt} ${translate('=== false')});`,
         ];
         await assertBoth([migration], [true, 'still locked'], { prepare: (key) => client.set(key, 'other') });
+    });
+
+    test('says that a lock which it has not acquired is not held, by a strict comparison', async () => {
+        const migration: Migration = [
+            'note(new Mutex(client, name).isAcquired === false);',
+            `let lease; note((${translate('mutex.isAcquired')}) === false);`,
+        ];
+        await assertBoth([migration], [true]);
+    });
+
+    test('holds no key after one of several has been busy', async () => {
+        const migration: Migration = [
+            `const mutexes = [name, name + ':busy'].map((name) => new Mutex(client, name, { acquireTimeout: 50 }));
+            await Promise.allSettled(mutexes.map((mutex) => mutex.acquire())).then(([, busy]) => note(busy.status));
+            await Promise.all(mutexes.map((mutex) => mutex.release()));`,
+            `keys.push(key + ':busy');
+            await lock.${withOptions(translate('Promise.all'), 'timeout: 50')}.catch(() => note('rejected'));
+            await waitFor(() => client.exists(key), 0);`,
+        ];
+        await assertBoth([migration], ['rejected'], { prepare: (key) => client.set(`${key}:busy`, 'other') });
+    });
+
+    test('uses a single server for a RedlockMutex with one client', async () => {
+        assert.equal(translate('RedlockMutex'), 'Mutex');
+        const migrations = mutexCalls(['', '']).map(([before, after]): Migration => [
+            before.replace('Mutex(client', 'RedlockMutex([client]'),
+            after,
+        ]);
+        await assertBoth(migrations, ['worked']);
+    });
+
+    test('and the old call cannot adopt the lock of the other, for which only the old call throws', async () => {
+        const options = { identifier: 'owner', lockTimeout: LONG_TTL_MS, refreshInterval: 0, acquireAttemptsLimit: 1 };
+        await new Mutex(client, 'old', options).acquire();
+        assert.isNull(await lock.resume(null, 'mutex:old', 'owner'));
+
+        await lock.acquire(null, 'mutex:new', { owner: 'owner' });
+        const adoption = new Mutex(client, 'new', { ...options, acquiredExternally: true }).acquire();
+        assert.instanceOf(await adoption.catch((error: unknown) => error), TimeoutError);
     });
 
     test('takes no lock after its signal has aborted', async () => {
@@ -293,6 +341,9 @@ suite('A call that has been translated with the migration tables', () => {
         for (const code of ['mutex.acquire()', 'mutex.tryAcquire()'].map(translate)) {
             assert.equal(valueOf('timeout', code), defaultTimeoutOptions.acquireTimeout, code);
             assert.equal(valueOf('ttl', code), defaultTimeoutOptions.lockTimeout, code);
+        }
+        for (const name of ['lockTimeout', 'acquireTimeout'] as const) {
+            assert.include(cellFor(name), `\`?? ${defaultTimeoutOptions[name]}\``);
         }
         const limits = ['retryCount: 0', 'acquireAttemptsLimit: 1', 'retryCount: -1'].map(translate);
         assert.deepEqual(limits, ['timeout: 0', 'timeout: 0', 'timeout: Infinity']);
