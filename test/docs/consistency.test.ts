@@ -7,7 +7,7 @@ import { YamlConfigReader } from 'pip-services4-config-node';
 import { RedisLock } from '../../src';
 import { DEFAULTS } from '../../src/config/settings';
 import { afterTest } from '../support/hooks';
-import { anchorsOf, blocksOf, PAGES, proseOf, read, ROOT, rowsOf } from './pages';
+import { anchorFor, anchorsOf, blocksOf, PAGES, proseOf, read, ROOT, rowsOf } from './pages';
 
 /** Configures a lock client from a container's YAML file, which throws if a parameter is invalid. */
 function configureLockFrom(path: string): void {
@@ -15,6 +15,26 @@ function configureLockFrom(path: string): void {
     const components = container.getSectionNames().map((name) => container.getSection(name));
     const config = components.find((component) => component.getAsString('descriptor').includes(':lock:'));
     new RedisLock().configure(config ?? assert.fail('The file declares no lock.'));
+}
+
+/** Matches `docs/page.md`, `docs/page.md#anchor` and `"A title" in docs/page.md`. */
+const PAGE_REFERENCE = /(?:"([^"]+)" in )?((?:[\w-]+\/)*[\w-]+\.md)\b(?:#([\w-]+))?/g;
+
+function exists(path: string, anchor?: string): boolean {
+    return existsSync(join(ROOT, path)) && (!anchor || anchorsOf(path).includes(anchor));
+}
+
+/** Returns the TypeScript and YAML files below a directory. */
+function codeFilesIn(directory: string): string[] {
+    const names = readdirSync(join(ROOT, directory), { recursive: true, encoding: 'utf8' });
+    return names.filter((name) => /\.(ts|yml)$/.test(name)).map((name) => join(directory, name));
+}
+
+/** Returns a file's text without the line breaks inside its comments and its concatenated strings. */
+function unwrapped(path: string): string {
+    return read(path)
+        .replaceAll(/\n\s*(\*|\/\/|#) +/g, ' ')
+        .replaceAll(/['"`] \+\s+['"`]/g, '');
 }
 
 suite('Documentation', () => {
@@ -33,11 +53,34 @@ suite('Documentation', () => {
             [...proseOf(page).matchAll(/\]\((?!https:)([^)]+)\)/g)].flatMap(([, link = '']) => {
                 const [file, anchor] = link.split('#');
                 const path = file ? join(dirname(page), file) : page;
-                const exists = existsSync(join(ROOT, path)) && (!anchor || anchorsOf(path).includes(anchor));
-                return exists ? [] : [`${page}: ${link}`];
+                return exists(path, anchor) ? [] : [`${page}: ${link}`];
             }),
         );
         assert.deepEqual(brokenLinks, []);
+    });
+
+    test('has every page and section that a message, a comment or a sample file names', () => {
+        const references = ['src', 'examples', 'config'].flatMap(codeFilesIn).flatMap((file) =>
+            [...unwrapped(file).matchAll(PAGE_REFERENCE)].map(([text, title, page = '', anchor]) => {
+                const section = title === undefined ? anchor : anchorFor(title);
+                const isFound = [page, join(dirname(file), page)].some((path) => exists(path, section));
+                return { file, text, isFound };
+            }),
+        );
+        assert.isNotEmpty(references);
+        assert.deepEqual(
+            references.filter(({ isFound }) => !isFound),
+            [],
+        );
+    });
+
+    test('lists every page in its index', () => {
+        const index = read('docs/README.md');
+        const pages = readdirSync(join(ROOT, 'docs')).filter((name) => name.endsWith('.md') && name !== 'README.md');
+        assert.deepEqual(
+            pages.filter((name) => !index.includes(`](${name})`)),
+            [],
+        );
     });
 
     test("lets the README's component wait for longer than a crashed holder's lock and the grace period last", () => {

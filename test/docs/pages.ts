@@ -39,12 +39,14 @@ export function rowsOf(page: string, header: string): string[][] {
 
 /** Returns the anchors that GitHub generates for a page's headings. */
 export function anchorsOf(page: string): string[] {
-    return [...read(page).matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) =>
-        heading
-            .toLowerCase()
-            .replaceAll(/[^\w -]/g, '')
-            .replaceAll(' ', '-'),
-    );
+    return [...proseOf(page).matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) => anchorFor(heading));
+}
+
+export function anchorFor(heading: string): string {
+    return heading
+        .toLowerCase()
+        .replaceAll(/[^\w -]/g, '')
+        .replaceAll(' ', '-');
 }
 
 function cellsOf(row: string): string[] {
