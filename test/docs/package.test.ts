@@ -310,7 +310,7 @@ suite('Packed package', function () {
             const code = block
                 .replace(SLEEP_IMPORT, "import { sleep } from './interruptedWork.js';")
                 .replace(/TICK_MS = \d+/, `TICK_MS = ${TICK_MS}`);
-            write(name, [code]);
+            write(name, [name.endsWith('.test.ts') ? block : code]);
             if (name === 'ArchiveJob.ts') write('TimedArchiveJob.ts', [withJobClock(block)]);
         }
         for (const [index, snippet] of SNIPPETS.entries()) write(`snippet${index}.ts`, [snippetToModule(snippet)]);
