@@ -1,11 +1,13 @@
-/** Runs the periodic job as printed, on three replicas whose clocks and ticks the test controls. */
+/** Runs the periodic job as printed, on PGlite and three replicas whose clocks and ticks the test controls. */
 import { EventEmitter } from 'node:events';
-import { setImmediate } from 'node:timers/promises';
+import type { PGlite } from '@electric-sql/pglite';
 import { assert } from 'chai';
 import { RunningWork } from '../../src';
 import { openLock } from '../support/locks';
+import { POSTGRES_START_TIMEOUT_MS, startPostgres } from '../support/postgres';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
+import { blocksOf } from './pages';
 import { recipeWith, runRecipe } from './runRecipe';
 
 const HOUR_MS = 3_600_000;
@@ -16,10 +18,10 @@ interface Replica {
     stop(): Promise<void>;
 }
 
-/** Stands in for PostgreSQL. It knows only the two statements that have run on a real server. */
+let postgres: PGlite;
+
+/** Stands in for the pool of node-postgres. */
 class FakePool extends EventEmitter {
-    /** The recorded periods, in hours since 1970. */
-    readonly hours: number[] = [];
     beforeStatement: (verb: string) => unknown = () => undefined;
     #hasEnded = false;
 
@@ -27,17 +29,10 @@ class FakePool extends EventEmitter {
         this.#hasEnded = true;
     }
 
-    async query(sql: string, [, period]: [job: string, period: Date]): Promise<{ rows: unknown[] }> {
+    async query(sql: string, values: unknown[]): Promise<{ rows: unknown[] }> {
         assert.isFalse(this.#hasEnded, 'The pool has ended');
-        await setImmediate();
         await this.beforeStatement(sql.slice(0, sql.indexOf(' ')));
-        const hour = period.getTime() / HOUR_MS;
-        const rows = this.hours.filter((recorded) => recorded === hour);
-        if (sql === 'SELECT 1 FROM completed_runs WHERE job = $1 AND period = $2') return { rows };
-        assert.strictEqual(sql, 'INSERT INTO completed_runs (job, period) VALUES ($1, $2)');
-        assert.isEmpty(rows, 'The record violates the primary key');
-        this.hours.push(hour);
-        return { rows };
+        return postgres.query(sql, values);
     }
 }
 
@@ -79,9 +74,25 @@ suite('The periodic job recipe', () => {
         for (const replica of [first, second, late]) await replica.tick();
     }
 
-    const outcome = (): object => ({ runs, hours: pool.hours, errors });
+    /** `hours` lists the recorded periods, in hours since 1970. */
+    async function outcome(): Promise<object> {
+        const sql = "SELECT period FROM completed_runs WHERE job = 'report' ORDER BY period";
+        const { rows } = await postgres.query<{ period: Date }>(sql);
+        return { runs, hours: rows.map(({ period }) => period.getTime() / HOUR_MS), errors };
+    }
+
+    suiteSetup(async function () {
+        this.timeout(POSTGRES_START_TIMEOUT_MS);
+        const schema = blocksOf('docs/recipes.md', 'sql').find((block) => block.includes('completed_runs'));
+        postgres = await startPostgres(schema ?? assert.fail('The recipe has no table.'));
+    });
+
+    suiteTeardown(() => postgres.close());
 
     setup(async () => {
+        await postgres.exec('TRUNCATE completed_runs');
+        // The record of another job must not keep this job from running.
+        await postgres.query("INSERT INTO completed_runs VALUES ('another job', $1)", [new Date(HOUR_MS)]);
         redis = await RedisServer.start();
         [pool, now, runs, errors] = [new FakePool(), 1.5 * HOUR_MS, 0, []];
         duringJob = () => undefined;
@@ -93,7 +104,7 @@ suite('The periodic job recipe', () => {
             now = 2 * HOUR_MS + sinceBoundaryMs;
             await tickInTurn();
         }
-        assert.deepEqual(outcome(), { runs: 2, hours: [1, 2], errors: [] });
+        assert.deepEqual(await outcome(), { runs: 2, hours: [1, 2], errors: [] });
     });
 
     test('holds the lock from before it reads the record until it has written it', async () => {
@@ -106,13 +117,13 @@ suite('The periodic job recipe', () => {
     test('logs a job that throws, and repeats it at the next tick', async () => {
         duringJob = () => runs === 1 && Promise.reject(failure);
         await tickInTurn();
-        assert.deepEqual(outcome(), { runs: 2, hours: [1], errors: [failure] });
+        assert.deepEqual(await outcome(), { runs: 2, hours: [1], errors: [failure] });
     });
 
     test('repeats a job whose record was not written, as the recipe warns', async () => {
         pool.beforeStatement = (verb) => verb === 'INSERT' && runs === 1 && Promise.reject(failure);
         await tickInTurn();
-        assert.deepEqual(outcome(), { runs: 2, hours: [1], errors: [failure] });
+        assert.deepEqual(await outcome(), { runs: 2, hours: [1], errors: [failure] });
     });
 
     test('records the period in which a long job has started, and skips a period that passes during the job', async () => {
@@ -123,7 +134,7 @@ suite('The periodic job recipe', () => {
             now += HOUR_MS;
         };
         await tickInTurn();
-        assert.deepEqual(outcome(), { runs: 2, hours: [1, 3], errors: [] });
+        assert.deepEqual(await outcome(), { runs: 2, hours: [1, 3], errors: [] });
     });
 
     test("listens for the pool's error event, which would crash the process", () => {
@@ -139,6 +150,6 @@ suite('The periodic job recipe', () => {
         await first.tick();
         finishJob?.();
         await stopped;
-        assert.deepEqual(outcome(), { runs: 1, hours: [1], errors: [] });
+        assert.deepEqual(await outcome(), { runs: 1, hours: [1], errors: [] });
     });
 });

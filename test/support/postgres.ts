@@ -1,0 +1,23 @@
+import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { PGlite } from '@electric-sql/pglite';
+
+/** Creating a database takes five times as long as loading one, so the first is saved until the next build. */
+const EMPTY_DATABASE = join(__dirname, 'empty-database.tar');
+
+/** Starting PostgreSQL is CPU-bound, and takes minutes on an overloaded machine. */
+export const POSTGRES_START_TIMEOUT_MS = 600_000;
+
+/** Starts PostgreSQL in this process, with the tables of `schema`. The suite must close it. */
+export async function startPostgres(schema: string): Promise<PGlite> {
+    const isSaved = existsSync(EMPTY_DATABASE);
+    const postgres = await PGlite.create(isSaved ? { loadDataDir: new Blob([readFileSync(EMPTY_DATABASE)]) } : {});
+    if (!isSaved) {
+        // Another process must never load a file that is half written.
+        const draft = `${EMPTY_DATABASE}.${process.pid}`;
+        writeFileSync(draft, Buffer.from(await (await postgres.dumpDataDir('none')).arrayBuffer()));
+        renameSync(draft, EMPTY_DATABASE);
+    }
+    await postgres.exec(schema);
+    return postgres;
+}
