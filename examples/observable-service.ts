@@ -1,5 +1,5 @@
 /**
- * A complete service outside the toolkit. It has a transfer between two accounts, a scheduled job, an elected leader,
+ * A service without the toolkit. It has a transfer between two accounts, a scheduled job, an elected leader,
  * readiness and liveness probes, logs and OpenTelemetry.
  *
  *     curl -X POST localhost:8080/transfers/7/9    moves money from account 7 to account 9, and prints the spans

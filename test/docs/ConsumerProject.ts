@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { assert } from 'chai';
+import { FRAMEWORKS } from './frameworks';
 import { read, ROOT } from './pages';
 
 /** Just below the suite's timeout, which cannot interrupt a synchronous child process. */
@@ -16,7 +17,7 @@ interface Tarball {
     readonly files: readonly { readonly path: string }[];
 }
 
-/** A temporary application that has installed the packed package. Its other dependencies are linked from here. */
+/** A temporary application that has installed the packed package. Its other dependencies are links or stand-ins. */
 export class ConsumerProject {
     readonly tarball: Tarball;
     readonly #directory = mkdtempSync(join(tmpdir(), 'docs-consumer-'));
@@ -24,9 +25,9 @@ export class ConsumerProject {
     constructor() {
         const pack = ['pack', '--ignore-scripts', '--json', '--pack-destination', this.#directory];
         [this.tarball] = JSON.parse(execFileSync('npm', pack, { cwd: ROOT, encoding: 'utf8' })) as [Tarball];
-        const target = this.#path(`node_modules/${this.tarball.name}`);
+        const target = this.path(`node_modules/${this.tarball.name}`);
         mkdirSync(target);
-        execFileSync('tar', ['xzf', this.#path(this.tarball.filename), '-C', target, '--strip-components=1']);
+        execFileSync('tar', ['xzf', this.path(this.tarball.filename), '-C', target, '--strip-components=1']);
 
         const { dependencies } = JSON.parse(read('package.json')) as { dependencies: object };
         for (const name of [
@@ -39,12 +40,17 @@ export class ConsumerProject {
             '@types/chai',
             '@opentelemetry/api',
         ]) {
-            symlinkSync(join(ROOT, 'node_modules', name), this.#path(`node_modules/${name}`));
+            symlinkSync(join(ROOT, 'node_modules', name), this.path(`node_modules/${name}`));
+        }
+        for (const [name, { code, types }] of Object.entries(FRAMEWORKS)) {
+            this.write(`node_modules/${name}/package.json`, '{ "main": "index.js" }');
+            this.write(`node_modules/${name}/index.js`, code);
+            this.write(`node_modules/${name}/index.d.ts`, types);
         }
     }
 
     write(name: string, text: string): void {
-        writeFileSync(this.#path(name), text);
+        writeFileSync(this.path(name), text);
     }
 
     /** Compiles all TypeScript files, and the package's declarations, into `out/`. */
@@ -75,7 +81,7 @@ export class ConsumerProject {
     }
 
     /** Resolves a path inside the project, and creates its parent directory. */
-    #path(name: string): string {
+    path(name: string): string {
         const path = join(this.#directory, name);
         mkdirSync(dirname(path), { recursive: true });
         return path;

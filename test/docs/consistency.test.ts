@@ -93,10 +93,10 @@ suite('Documentation', () => {
         assert.isAtLeast(Number(retries) * Number(retryTimeout), Number(timeout));
     });
 
-    test("gives the toolkit page's service a grace period that covers its TTL, and that a request outlasts", () => {
-        const page = read('docs/toolkit.md');
-        const [ttl, timeout] = ['TTL_MS', 'TIMEOUT_MS'].map((name) => new RegExp(`${name} = (\\d+)`).exec(page)?.[1]);
+    test('gives the complete service a grace period that covers its TTL, and that a request outlasts', () => {
+        const [, timeout] = /TIMEOUT_MS = (\d+)/.exec(read('examples/shop/OrderService.ts')) ?? [];
         for (const yaml of blocksOf('docs/toolkit.md', 'yaml').filter((block) => block.includes(':lock:'))) {
+            const [, ttl] = /ttl: (\d+)/.exec(yaml) ?? [];
             const gracePeriod = Number(/grace_period: (\d+)/.exec(yaml)?.[1]);
             assert.isAtLeast(gracePeriod, Number(ttl));
             // Redis reports its uptime in seconds, so the grace period can last a second longer.
@@ -110,14 +110,15 @@ suite('Documentation', () => {
             'discovery',
             'credential-store',
             'lock',
-            'completed-runs',
+            'database',
             'billing',
             'service',
             'job',
             'controller',
             'endpoint',
         ];
-        const files = [read('config/config.yml'), ...PAGES.flatMap((page) => blocksOf(page, 'yaml'))];
+        const blocks = PAGES.flatMap((page) => blocksOf(page, 'yaml'));
+        const files = [read('config/config.yml'), read('examples/shop/config/shop.yml'), ...blocks];
         for (const yaml of files.filter((file) => file.includes(':lock:'))) {
             const types = [...yaml.matchAll(/descriptor: "[^:]+:([^:]+)/g)].map(([, type]) => type);
             const expected = order.filter((type) => types.includes(type));

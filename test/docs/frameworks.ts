@@ -1,4 +1,4 @@
-/** Stand-ins for the frameworks that the documentation's files import, which are too heavy to install for a test. */
+/** Stand-ins for the frameworks that the documentation and examples/shop import, which are too heavy to install. */
 
 interface StandIn {
     readonly code: string;
@@ -8,14 +8,16 @@ interface StandIn {
 export const FRAMEWORKS: Readonly<Record<string, StandIn>> = {
     // As in the real package, `close` does not wait for requests in flight, and each request gets a new context, whose
     // trace id is that of `getTraceId`. A controller registers with the endpoint in `setReferences`, and the endpoint
-    // adds the routes when it opens. The test makes the server listen. Every request runs the service's command for
-    // order 42.
+    // adds the routes when it opens. An endpoint that a container has configured listens on a free port, and prints it.
+    // Otherwise the test makes the server listen.
     'pip-services4-http-node': {
         code: `
             const { Context, Descriptor } = require('pip-services4-components-node');
             exports.HttpEndpoint = class {
                 #server = null;
                 #controllers = [];
+                #isConfigured = false;
+                configure() { this.#isConfigured = true; }
                 register(controller) { this.#controllers.push(controller); }
                 getServer() { return this.#server && { server: this.#server }; }
                 isOpen() { return this.#server !== null; }
@@ -23,11 +25,15 @@ export const FRAMEWORKS: Readonly<Record<string, StandIn>> = {
                     if (this.isOpen()) return;
                     this.#server = require('node:http').createServer();
                     for (const controller of this.#controllers) controller.register();
+                    if (!this.#isConfigured) return;
+                    await new Promise((resolve) => this.#server.listen(0, '127.0.0.1', resolve));
+                    console.log('Listening on', String(this.#server.address().port));
                 }
                 async close() { this.#server?.close(); this.#server = null; }
             };
             exports.CommandableHttpController = class {
                 _dependencyResolver = { put: (name, locator) => (this[name] = locator) };
+                constructor(baseRoute) { this.baseRoute = baseRoute; }
                 setReferences(references) {
                     this.references = references;
                     this.endpoint = references.getOneRequired(new Descriptor('*', 'endpoint', 'http', '*', '1.0'));
@@ -36,9 +42,15 @@ export const FRAMEWORKS: Readonly<Record<string, StandIn>> = {
                 getTraceId(request) { return request.headers.trace_id; }
                 register() {
                     const { command } = this.references.getOneRequired(this.service).getCommandSet();
-                    this.endpoint.getServer().server.on('request', (request, response) => {
+                    this.endpoint.getServer().server.on('request', async (request, response) => {
+                        if (request.url !== '/' + this.baseRoute + '/' + command.name) return response.writeHead(404).end();
                         const context = Context.fromTraceId(this.getTraceId(request));
-                        command.action(context, { getAsString: () => '42' }).then(() => response.end());
+                        const body = await require('node:stream/consumers').json(request);
+                        const result = await command.action(context, { getAsString: (key) => body[key] }).catch((error) => {
+                            response.statusCode = error.status ?? 500;
+                            return error.message;
+                        });
+                        response.end(JSON.stringify(result));
                     });
                 }
             };`,
@@ -57,7 +69,7 @@ export const FRAMEWORKS: Readonly<Record<string, StandIn>> = {
     },
     'pip-services4-rpc-node': {
         code: `
-            exports.Command = class { constructor(_name, _schema, action) { this.action = action; } };
+            exports.Command = class { constructor(name, _schema, action) { Object.assign(this, { name, action }); } };
             exports.CommandSet = class { addCommand(command) { this.command = command; } };`,
         types: `
             import type { IContext } from 'pip-services4-components-node';
@@ -69,23 +81,20 @@ export const FRAMEWORKS: Readonly<Record<string, StandIn>> = {
         code: 'exports.ObjectSchema = class { withRequiredProperty() { return this; } };',
         types: 'export declare class ObjectSchema { withRequiredProperty(name: string): ObjectSchema; }',
     },
-    // All pools of a process share one table, and print each row that they insert. As in the real package, a query takes
-    // a while, and fails for a duplicate row or after `end`.
+    // A pool posts each statement to its connection string, where ShopReplica.ts runs it. As in the real package, a
+    // query fails after `end`.
     pg: {
         code: `
-            const table = [];
             exports.Pool = class extends require('node:events') {
                 #hasEnded = false;
+                constructor({ connectionString }) { super(); this.uri = connectionString; }
                 async end() { this.#hasEnded = true; }
-                async query(sql, values) {
+                async query(...statement) {
                     if (this.#hasEnded) throw new Error('The pool has ended.');
-                    await new Promise(setImmediate);
-                    const row = JSON.stringify(values);
-                    const rows = table.filter((other) => other === row);
-                    if (sql.startsWith('SELECT')) return { rows };
-                    if (rows.length > 0) throw new Error('The row violates the primary key.');
-                    table.push(row);
-                    console.log('Recorded', row);
+                    const request = require('node:http').request(this.uri, { method: 'POST', agent: false });
+                    const [response] = await require('node:events').once(request.end(JSON.stringify(statement)), 'response');
+                    const { rows, error } = await require('node:stream/consumers').json(response);
+                    if (error) throw new Error(error);
                     return { rows };
                 }
             };`,

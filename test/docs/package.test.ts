@@ -2,19 +2,18 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { assert } from 'chai';
 import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
 import { ConsumerProject } from './ConsumerProject';
 import * as fixtures from './fixtures';
-import { FRAMEWORKS } from './frameworks';
 import { blocksOf, PAGES, proseOf, read, ROOT } from './pages';
 
 /** Catches files that are packed by mistake. It is not a budget for code or documentation. */
 const MAX_UNPACKED_BYTES = 2_000_000;
 const PUBLISHED_FILE =
-    /^(obj\/src\/.+\.(js|d\.ts)|(config|docs)\/[\w-]+\.(yml|md|svg)|examples\/.+\.(ts|md|yml)|(README|CHANGELOG|CONTRIBUTING|SECURITY)\.md|LICENSE|package\.json)$/;
+    /^(obj\/src\/.+\.(js|d\.ts)|(config|docs)\/[\w-]+\.(yml|md|svg)|examples\/.+\.(ts|md|yml|sql|json)|(README|CHANGELOG|CONTRIBUTING|SECURITY)\.md|LICENSE|package\.json)$/;
 
 /** A block that starts with `// name.ts` is a complete file. Any other is a snippet, which runs inside a function. */
 const FILE_HEADER = /^\/\/ ([\w.]+\.ts)\n/;
@@ -48,18 +47,6 @@ void container.open(context).then(() => billing.charge(context)).then(() => cont
 `;
 
 const BILLING_ENTRY = '- descriptor: "shop:billing:default:default:1.0"';
-
-/** Runs the toolkit page's service until a tick of its job has succeeded or failed. */
-const STOP_AFTER_TICK = `
-import { RunningWork } from 'pip-services4-redis-lock-node';
-
-console.error = (error: Error) => console.log('Caught:', error.message);
-const { run } = RunningWork.prototype;
-RunningWork.prototype.run = function (this: RunningWork, work) {
-    return run.call(this, work).finally(() => process.kill(process.pid, 'SIGTERM'));
-} as typeof run;
-void import('./shop.js');
-`;
 
 /** Sends SIGTERM to an HTTP server that is streaming a response that never ends. */
 const RUN_HTTP_SERVER = `
@@ -113,83 +100,6 @@ void lockProvider.useFactory().then(async (lock) => {
 
 /** The import of the `sleep` that stands in for a file's work. */
 const SLEEP_IMPORT = "import { setTimeout as sleep } from 'node:timers/promises';";
-
-/** Prints the trace id that Redis has for the holder. With --traced, the request brings a trace id of its own. */
-const INTERRUPT_CONTROLLER = `
-import { HttpEndpoint } from 'pip-services4-http-node';
-import { RedisLock } from 'pip-services4-redis-lock-node';
-import { observeShutdown, sendRequest } from './interruptedWork.js';
-
-observeShutdown();
-const { open } = HttpEndpoint.prototype;
-HttpEndpoint.prototype.open = async function (context) {
-    await open.call(this, context);
-    await sendRequest(this.getServer().server, process.argv.includes('--traced') ? { trace_id: 'from-client' } : {});
-};
-const { acquireLock } = RedisLock.prototype;
-RedisLock.prototype.acquireLock = async function (this: RedisLock, ...args: Parameters<typeof acquireLock>) {
-    await acquireLock.apply(this, args);
-    const [holder] = (await this.inspect(null, 'order:42')).holders;
-    console.log('Trace id:', holder && 'traceId' in holder && holder.traceId);
-};
-void import('./shop.js');
-`;
-
-/** Replaces the interval of the toolkit page's timer. */
-const TICK_MS = 100;
-
-/** Runs the toolkit page's service, with a shutdown that outlasts the interval of its timer. */
-const INTERRUPT_TIMER = `
-import { setTimeout as sleep } from 'node:timers/promises';
-import { RunningWork } from 'pip-services4-redis-lock-node';
-import { observeShutdown } from './interruptedWork.js';
-
-observeShutdown();
-console.error = (error: Error) => console.log('Caught:', error.message);
-const { close } = RunningWork.prototype;
-RunningWork.prototype.close = function () {
-    return close.call(this).then(() => sleep(${2 * TICK_MS}));
-};
-void import('./shop.js');
-`;
-
-/** Ticks three replicas of the toolkit page's job in turn, at three times of day. Each batch takes a minute. */
-const RUN_JOB_REPLICAS = `
-import { ConfigParams, Descriptor, FixedRateTimer, References } from 'pip-services4-components-node';
-import { lockProvider } from './AppLock.js';
-import { CompletedRuns } from './CompletedRuns.js';
-import { ArchiveJob } from './TimedArchiveJob.js';
-
-declare global {
-    var jobClock: number;
-}
-const ticks: (() => unknown)[] = [];
-FixedRateTimer.prototype.start = function () {
-    ticks.push(this.getCallback());
-};
-
-void lockProvider.useFactory().then(async (lock) => {
-    for (let replica = 0; replica < 3; replica++) {
-        const [completedRuns, job] = [new CompletedRuns(), new ArchiveJob()];
-        completedRuns.configure(new ConfigParams());
-        job.setReferences(References.fromTuples(
-            Descriptor.fromString('pip-services:lock:redis:default:1.0'), lock,
-            Descriptor.fromString('shop:completed-runs:postgres:default:1.0'), completedRuns,
-        ));
-        await job.open();
-    }
-    for (const time of ['01:10', '01:30', '02:59']) {
-        globalThis.jobClock = Date.parse('2030-01-31T' + time + 'Z');
-        for (const tick of ticks) await tick();
-    }
-    await lock.close(null);
-});
-`;
-
-/** Makes the toolkit page's job use the clock of {@link RUN_JOB_REPLICAS}. */
-function withJobClock(job: string): string {
-    return job.replaceAll('Date.now()', 'jobClock').replace(/await sleep\(\d+\)/, 'jobClock += 60000');
-}
 
 /** Calls the hooks in the order of NestJS, whose scheduler still fires during `onModuleDestroy`. */
 const INTERRUPT_SCHEDULED_JOB = `
@@ -295,23 +205,18 @@ suite('Packed package', function () {
             project.write(name, text.replaceAll('localhost', server.host).replaceAll('6379', String(server.port)));
 
         const config = `${blocksOf('README.md', 'yaml').join()}${BILLING_ENTRY}`;
-        const [shopConfig = ''] = blocksOf('docs/toolkit.md', 'yaml');
         write('config/config.yml', [config]);
-        // No test may depend on how long the server has been up.
-        const withGracePeriod = (ms: number): string => shopConfig.replace(/grace_period: \d+/, `grace_period: ${ms}`);
-        write('config/shop.yml', [withGracePeriod(0)]);
-        write('config/inGracePeriod.yml', [withGracePeriod(3_600_000)]);
-        write('config/withoutJob.yml', [withGracePeriod(0).replace(/.*shop:job:.*/, '')]);
         write('config/memory.yml', [config.replace(':lock:redis:', ':lock:memory:')]);
         write('introduction.mjs', blocksOf('README.md', 'js'));
+        // The shop has its own tests. Here, it only has to compile with each toolchain.
+        for (const path of project.tarball.files.map((file) => file.path)) {
+            if (/^examples\/shop\/.*\.ts$/.test(path)) project.write(basename(path), read(path));
+        }
         for (const block of BLOCKS) {
             const [, name] = FILE_HEADER.exec(block) ?? [];
             if (name === undefined) continue;
-            const code = block
-                .replace(SLEEP_IMPORT, "import { sleep } from './interruptedWork.js';")
-                .replace(/TICK_MS = \d+/, `TICK_MS = ${TICK_MS}`);
+            const code = block.replace(SLEEP_IMPORT, "import { sleep } from './interruptedWork.js';");
             write(name, [name.endsWith('.test.ts') ? block : code]);
-            if (name === 'ArchiveJob.ts') write('TimedArchiveJob.ts', [withJobClock(block)]);
         }
         for (const [index, snippet] of SNIPPETS.entries()) write(`snippet${index}.ts`, [snippetToModule(snippet)]);
         project.write('fixtures.ts', read('test/docs/fixtures.ts'));
@@ -323,19 +228,10 @@ suite('Packed package', function () {
         project.write('loadHttpServer.ts', RUN_HTTP_SERVER_UNDER_LOAD);
         project.write('loadHttpEndpoint.ts', RUN_HTTP_ENDPOINT_UNDER_LOAD);
         project.write('interruptedWork.ts', read('test/docs/interruptedWork.ts'));
-        project.write('interruptController.ts', INTERRUPT_CONTROLLER);
-        project.write('interruptTimer.ts', INTERRUPT_TIMER);
-        project.write('stopAfterTick.ts', STOP_AFTER_TICK);
-        project.write('runJobReplicas.ts', RUN_JOB_REPLICAS);
         project.write('interruptScheduledJob.ts', INTERRUPT_SCHEDULED_JOB);
         project.write('breakConnection.ts', BREAK_CONNECTION);
         const express = blocksOf('docs/shutdown.md', 'js').find((block) => block.includes('app.listen(3000)'));
         project.write('out/interruptRoute.mjs', `${INTERRUPT_ROUTE}${express}`);
-        for (const [name, { code, types }] of Object.entries(FRAMEWORKS)) {
-            project.write(`node_modules/${name}/package.json`, '{ "main": "index.js" }');
-            project.write(`node_modules/${name}/index.js`, code);
-            project.write(`node_modules/${name}/index.d.ts`, types);
-        }
     });
 
     suiteTeardown(async () => {
@@ -369,7 +265,7 @@ suite('Packed package', function () {
         const paths = project.tarball.files.map(({ path }) => path);
         const examples = paths.filter((path) => /^examples\/.*\.ts$/.test(path));
         const imports = examples.flatMap((path) =>
-            [...read(path).matchAll(/from '(\..*)'/g)].map(([, name]) => join(dirname(path), `${name}.ts`)),
+            [...read(path).matchAll(/from '(\..*?)(?:\.js)?'/g)].map(([, name]) => join(dirname(path), `${name}.ts`)),
         );
         assert.isNotEmpty(imports);
         assert.includeMembers(paths, imports);
@@ -428,12 +324,6 @@ suite('Packed package', function () {
                 assert.strictEqual(await server.scriptCalls(), callsBefore);
             });
 
-            test("the toolkit page's service finds Redis through discovery, and starts during the grace period", () => {
-                const output = project.node('out/stopAfterTick.js', '--config', 'config/inGracePeriod.yml');
-                assert.include(output, 'Container shop started');
-                assert.match(output, /^Caught: .*grace.period/m);
-            });
-
             test('passes the sample tests of a component', () => {
                 const mocha = join(ROOT, 'node_modules/mocha/bin/mocha.js');
                 assert.include(project.node(mocha, '--ui', 'tdd', '--no-timeout', 'out/shipping.test.js'), '2 passing');
@@ -460,38 +350,6 @@ suite('Packed package', function () {
 
             // The remaining tests do not depend on the toolchain, so they run with only one.
             if (type === 'commonjs') return;
-
-            test("the toolkit page's controller finishes the work of a client that has left before it exits", async () => {
-                const output = project.node('out/interruptController.js', '--config', 'config/withoutJob.yml');
-                assert.include(output, 'Shipped order 42\nClosing the lock\n');
-                assert.deepEqual(await server.client.keys('*'), []);
-            });
-
-            test("the toolkit page's controller stores the request's trace id with the lock, or else a new one", () => {
-                const command = ['out/interruptController.js', '--config', 'config/withoutJob.yml'];
-                assert.match(project.node(...command), /^Trace id: [\da-f-]{36}$/m);
-                assert.include(project.node(...command, '--traced'), 'Trace id: from-client\n');
-            });
-
-            test("the toolkit page's job runs once in each period, and records the period in which it has started", () => {
-                const batches = [1, 2, 3].map((batch) => `Archived batch ${batch}\n`).join('');
-                const runs = [1, 2, 3].map(
-                    (hour) => `${batches}Recorded ["archive","2030-01-31T0${hour}:00:00.000Z"]\n`,
-                );
-                assert.strictEqual(project.node('out/runJobReplicas.js'), runs.join(''));
-            });
-
-            test("the toolkit page's timer stops ticking at SIGTERM, and its job ends after the current batch, unrecorded", async () => {
-                const output = project.node('out/interruptTimer.js', '--config', 'config/shop.yml');
-                assert.include(output, 'Archived batch 1\nClosing the lock\n');
-                assert.deepEqual(await server.client.keys('*'), []);
-            });
-
-            test("the toolkit page's timer catches the error of a tick, and records nothing", () => {
-                const output = project.node('out/interruptTimer.js', '--config', 'config/shop.yml', '--fail');
-                assert.include(output, 'Caught: The work failed.\n');
-                assert.notInclude(output, 'Recorded');
-            });
 
             test('the Express recipe finishes the work of a client that has left before it closes the lock', () => {
                 assert.strictEqual(project.node('out/interruptRoute.mjs'), 'Refunded\nClosing the lock\n');

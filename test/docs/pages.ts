@@ -12,6 +12,7 @@ export const PAGES: readonly string[] = [
     'CHANGELOG.md',
     'SECURITY.md',
     'examples/README.md',
+    'examples/shop/README.md',
     ...GUIDES.map((name) => `docs/${name}`),
 ];
 

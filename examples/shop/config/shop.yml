@@ -1,0 +1,37 @@
+- descriptor: "pip-services:logger:console:default:1.0" # reports outages and lost locks
+
+- descriptor: "pip-services:discovery:memory:default:1.0"
+  redis:
+    host: localhost
+    port: 6379
+
+- descriptor: "pip-services:credential-store:memory:default:1.0"
+  redis:
+    password: "{{{REDIS_PASS}}}"
+
+- descriptor: "pip-services:lock:redis:default:1.0"
+  connection:
+    discovery_key: redis
+  {{#if REDIS_PASS}}
+  credential:
+    store_key: redis
+  {{/if}}
+  options:
+    ttl: 10000 # how long a crashed replica keeps its locks
+    grace_period: 10000 # at least the longest TTL that the service uses
+
+- descriptor: "shop:database:postgres:default:1.0"
+  connection:
+    uri: "{{{POSTGRES_URI}}}"
+
+- descriptor: "shop:service:default:default:1.0"
+
+- descriptor: "shop:job:archive:default:1.0"
+
+- descriptor: "shop:controller:http:default:1.0"
+
+- descriptor: "pip-services:endpoint:http:default:1.0"
+  connection:
+    protocol: http
+    host: localhost
+    port: {{HTTP_PORT}}{{#unless HTTP_PORT}}8080{{/unless}}

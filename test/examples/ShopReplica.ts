@@ -1,0 +1,95 @@
+import { spawn } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { json } from 'node:stream/consumers';
+import type { PGlite } from '@electric-sql/pglite';
+import { afterTest } from '../support/hooks';
+import { waitFor } from '../support/waitFor';
+
+/** Prints a line when a component begins to wait for its work, and when the lock begins to close. */
+const REPORT_SHUTDOWN = `
+const { RedisLock, RunningWork } = require('pip-services4-redis-lock-node');
+for (const { name, prototype } of [RedisLock, RunningWork]) {
+    const { close } = prototype;
+    prototype.close = function (...args) {
+        console.log('Closing', name);
+        return close.apply(this, args);
+    };
+}
+require('./obj/shop.js');
+`;
+
+interface Reply {
+    readonly status: number;
+    readonly body: unknown;
+}
+
+/** A process of examples/shop. Its stand-in for `pg` sends each statement to this object, which runs it on PGlite. */
+export class ShopReplica {
+    output = '';
+    readonly exited: Promise<unknown[]>;
+    readonly #process: ChildProcess;
+    readonly #delays: Map<string, () => Promise<void>>;
+
+    private constructor(child: ChildProcess, delays: Map<string, () => Promise<void>>) {
+        this.#process = child;
+        this.#delays = delays;
+        this.exited = once(child, 'close');
+        for (const stream of [child.stdout, child.stderr]) stream?.on('data', (data) => (this.output += String(data)));
+    }
+
+    /** Starts a replica from the compiled folder. It is killed after the test. */
+    static async start(folder: string, config: string, postgres: PGlite): Promise<ShopReplica> {
+        const delays = new Map<string, () => Promise<void>>();
+        const run = async (statement: unknown): Promise<object> => {
+            const [sql, values] = statement as [string, unknown[]];
+            await delays.get(sql.slice(0, sql.indexOf(' ')))?.();
+            return postgres.query(sql, values);
+        };
+        const database = createServer((request, response) => {
+            void json(request)
+                .then(run)
+                .catch((error: unknown) => ({ error: String(error) }))
+                .then((result) => response.end(JSON.stringify(result)));
+        });
+        await once(database.listen(0, '127.0.0.1'), 'listening');
+        afterTest(() => database.close().closeAllConnections());
+
+        const { port } = database.address() as AddressInfo;
+        const env = { ...process.env, POSTGRES_URI: `http://127.0.0.1:${port}`, REDIS_PASS: '', NODE_V8_COVERAGE: '' };
+        const args = ['--eval', REPORT_SHUTDOWN, '--', 'shop', '--config', config];
+        const replica = new ShopReplica(spawn(process.execPath, args, { cwd: folder, env }), delays);
+        afterTest(() => replica.signal('SIGKILL') && replica.exited);
+        await replica.waitForOutput('Container shop started');
+        return replica;
+    }
+
+    signal(name: NodeJS.Signals): boolean {
+        return this.#process.kill(name);
+    }
+
+    async waitForOutput(text: string): Promise<void> {
+        await waitFor(() => this.output.includes(text), true, 60_000).catch(() => {
+            throw new Error(`The replica has not printed "${text}":\n${this.output}`);
+        });
+    }
+
+    async addItem(id: string, item: string, options: RequestInit = {}): Promise<Reply> {
+        const [, port] = /Listening on (\d+)/.exec(this.output) ?? [];
+        const request = { ...options, method: 'POST', body: JSON.stringify({ id, item }) };
+        const response = await fetch(`http://127.0.0.1:${port}/orders/add_item`, request);
+        return { status: response.status, body: await response.json() };
+    }
+
+    /** Waits for the next statement that begins with `verb`, and keeps it from running until the result is called. */
+    delayNext(verb: string): Promise<() => void> {
+        return new Promise((onArrival) => {
+            this.#delays.set(verb, () => {
+                this.#delays.delete(verb);
+                return new Promise((proceed) => onArrival(proceed));
+            });
+        });
+    }
+}

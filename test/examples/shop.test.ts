@@ -1,0 +1,263 @@
+/** Copies examples/shop out of the packed package, as its README says, and runs it on Redis and PGlite. */
+import { cpSync, readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
+import { compileFunction } from 'node:vm';
+import type { PGlite } from '@electric-sql/pglite';
+import { assert } from 'chai';
+import type { Descriptor } from 'pip-services4-components-node';
+import { ConsumerProject } from '../docs/ConsumerProject';
+import { blocksOf, PAGES, read, ROOT } from '../docs/pages';
+import { openLock } from '../support/locks';
+import { waitForWaiters } from '../support/lockState';
+import { POSTGRES_START_TIMEOUT_MS, startPostgres } from '../support/postgres';
+import { RedisServer } from '../support/RedisServer';
+import { waitFor } from '../support/waitFor';
+import { ShopReplica } from './ShopReplica';
+
+const HOUR_MS = 3_600_000;
+const REFUSED = { status: 500, body: 'A newer holder has claimed the order.' };
+
+interface Job {
+    setReferences(references: object): void;
+    open(): Promise<void>;
+    close(): Promise<void>;
+}
+
+suite('Shop example', () => {
+    let project: ConsumerProject;
+    let postgres: PGlite;
+    let redis: RedisServer;
+
+    suiteSetup(async function () {
+        this.timeout(POSTGRES_START_TIMEOUT_MS);
+        project = new ConsumerProject();
+        const packed = project.path(`node_modules/${project.tarball.name}/examples/shop`);
+        cpSync(packed, project.path('shop'), { recursive: true });
+        const job = readCopy('ArchiveJob.ts');
+        project.write(
+            'shop/ArchiveJob.ts',
+            job.replace(/TICK_MS = \d+/, 'TICK_MS = 50').replace(/sleep\(\d+/, 'sleep(0'),
+        );
+        project.node(join(ROOT, 'node_modules/typescript/bin/tsc'), '--project', 'shop');
+        postgres = await startPostgres(readCopy('schema.sql'));
+        redis = await RedisServer.startForSuite();
+    });
+
+    suiteTeardown(async () => {
+        await Promise.all([redis.stop(), postgres.close()]);
+        project.remove();
+    });
+
+    setup(() => Promise.all([redis.client.flushall(), postgres.exec('TRUNCATE orders, completed_runs')]));
+
+    function readCopy(name: string): string {
+        return readFileSync(project.path(`shop/${name}`), 'utf8');
+    }
+
+    /** Its locks never expire during a test, and by default it does not matter how long Redis has been up. */
+    function startReplica({ gracePeriod = 0, hasJob = false } = {}): Promise<ShopReplica> {
+        const config = readCopy('config/shop.yml')
+            .replace('host: localhost\n    port: 6379', `host: ${redis.host}\n    port: ${redis.port}`)
+            .replace(/ttl: \d+/, 'ttl: 600000')
+            .replace(/grace_period: \d+/, `grace_period: ${gracePeriod}`);
+        project.write('shop/test.yml', hasJob ? config : config.replace(/.*shop:job:.*/, ''));
+        return ShopReplica.start(project.path('shop'), 'test.yml', postgres);
+    }
+
+    async function orders(): Promise<object> {
+        const { rows } = await postgres.query<{ id: string; items: string[] }>('SELECT id, items FROM orders');
+        return Object.fromEntries(rows.map(({ id, items }) => [id, items]));
+    }
+
+    /** Returns the job's recorded periods, in hours since 1970. */
+    async function recordedHours(): Promise<number[]> {
+        const sql = "SELECT period FROM completed_runs WHERE job = 'archive' ORDER BY period";
+        const { rows } = await postgres.query<{ period: Date }>(sql);
+        return rows.map(({ period }) => period.getTime() / HOUR_MS);
+    }
+
+    test('lets two replicas change an order in turn, and leaves other orders alone', async () => {
+        const [first, second] = await Promise.all([startReplica(), startReplica()]);
+        await first.addItem('7', 'milk');
+        const write = first.delayNext('UPDATE');
+        const tea = first.addItem('42', 'tea');
+        const proceed = await write;
+        const cake = second.addItem('42', 'cake');
+        await waitForWaiters(await openLock(redis.settings), 'order:42', 1);
+        // Tokens are unique only for one key.
+        await postgres.exec("UPDATE orders SET fencing_token = (SELECT fencing_token FROM orders WHERE id = '42')");
+        proceed();
+        assert.deepEqual(await tea, { status: 200, body: { id: '42', items: ['tea'] } });
+        assert.deepEqual(await cake, { status: 200, body: { id: '42', items: ['tea', 'cake'] } });
+        assert.deepEqual(await orders(), { 7: ['milk'], 42: ['tea', 'cake'] });
+    });
+
+    test('refuses a holder that has lost its lock before its read or its write, and keeps the update of the next', async () => {
+        const [paused, next] = await Promise.all([startReplica(), startReplica()]);
+        for (const verb of ['INSERT', 'UPDATE']) {
+            const [staleStatement, nextWrite] = [paused.delayNext(verb), next.delayNext('UPDATE')];
+            const stale = paused.addItem(verb, 'stale');
+            const wakeUp = await staleStatement;
+            assert.strictEqual(await redis.client.del(`order:${verb}`), 1);
+            const acknowledged = next.addItem(verb, 'kept');
+            const write = await nextWrite;
+            wakeUp();
+            assert.deepEqual(await stale, REFUSED, verb);
+            write();
+            assert.include(await acknowledged, { status: 200 }, verb);
+        }
+        assert.deepEqual(await orders(), { INSERT: ['kept'], UPDATE: ['kept'] });
+    });
+
+    test("stores the request's trace id with the lock, or else a new one", async () => {
+        const [replica, lock] = await Promise.all([startReplica(), openLock(redis.settings)]);
+        const traceIdOf = async (headers: Record<string, string>): Promise<string> => {
+            const write = replica.delayNext('UPDATE');
+            const reply = replica.addItem('42', 'tea', { headers });
+            const proceed = await write;
+            const [holder] = (await lock.inspect(null, 'order:42')).holders;
+            proceed();
+            await reply;
+            return String(holder?.foreign === false && holder.traceId);
+        };
+        assert.match(await traceIdOf({}), /^[\da-f-]{36}$/);
+        assert.strictEqual(await traceIdOf({ trace_id: 'from-client' }), 'from-client');
+    });
+
+    test('finishes the update of a client that has left before it exits, and frees its key', async () => {
+        const replica = await startReplica();
+        const client = new AbortController();
+        const claim = replica.delayNext('INSERT');
+        replica.addItem('42', 'tea', { signal: client.signal }).catch(() => undefined);
+        const proceed = await claim;
+        client.abort();
+        replica.signal('SIGTERM');
+        await replica.waitForOutput('Closing RunningWork');
+        assert.notInclude(replica.output, 'Closing RedisLock');
+        proceed();
+        assert.deepEqual(await replica.exited, [0, null]);
+        assert.deepEqual(await orders(), { 42: ['tea'] });
+        assert.deepEqual(await redis.client.keys('*'), []);
+    });
+
+    test('finds Redis through discovery, starts during the grace period, and survives the errors of its job', async () => {
+        const replica = await startReplica({ gracePeriod: HOUR_MS, hasJob: true });
+        await waitFor(() => /grace.period/.test(replica.output));
+        replica.signal('SIGTERM');
+        assert.deepEqual(await replica.exited, [0, null]);
+    });
+
+    test('runs its job and records the run', async () => {
+        const replica = await startReplica({ hasJob: true });
+        await replica.waitForOutput('Archived batch 3');
+        await waitFor(async () => (await recordedHours()).length > 0);
+    });
+
+    suite('job', () => {
+        let now: number;
+        let log: unknown[];
+        let duringBatch: () => unknown;
+
+        /** Loads the job with a clock, a timer and batches that the test controls. */
+        async function openJob(): Promise<{ job: Job; tick: () => Promise<unknown> }> {
+            let onTick: (() => Promise<unknown>) | undefined;
+            class FixedRateTimer {
+                constructor(readonly callback: typeof onTick) {}
+                start = (): unknown => (onTick = this.callback);
+                stop = (): unknown => (onTick = undefined);
+            }
+            const load = createRequire(project.path('shop/obj/ArchiveJob.js'));
+            const replacements: Record<string, object> = {
+                'node:timers/promises': { setTimeout: async () => duringBatch() },
+                'pip-services4-components-node': { ...load('pip-services4-components-node'), FixedRateTimer },
+            };
+            const scope = {
+                exports: {} as { ArchiveJob: new () => Job },
+                require: (name: string): unknown => replacements[name] ?? load(name),
+                console: { log: (line: string) => log.push(line), error: (error: unknown) => log.push(error) },
+                Date: class extends Date {
+                    static override now = (): number => now;
+                },
+            };
+            const module = compileFunction(readCopy('obj/ArchiveJob.js'), Object.keys(scope));
+            Reflect.apply(module, undefined, Object.values(scope));
+
+            const lock = await openLock(redis.settings);
+            const database = {
+                query: async (sql: string, values: unknown[]) => (await postgres.query(sql, values)).rows,
+            };
+            const job = new scope.exports.ArchiveJob();
+            job.setReferences({
+                getOneRequired: (locator: Descriptor) => (locator.getType() === 'lock' ? lock : database),
+            });
+            await job.open();
+            return { job, tick: async () => onTick?.() };
+        }
+
+        setup(() => {
+            [now, log, duringBatch] = [1.5 * HOUR_MS, [], () => undefined];
+        });
+
+        test('runs once in each period, and records the period in which it has started', async () => {
+            await postgres.query("INSERT INTO completed_runs VALUES ('another job', $1)", [new Date(HOUR_MS)]);
+            const replicas = await Promise.all([openJob(), openJob(), openJob()]);
+            duringBatch = () => (now += 60_000);
+            for (const minute of [70, 90, 179]) {
+                now = minute * 60_000;
+                for (const { tick } of replicas) await tick();
+            }
+            const run = [1, 2, 3].map((batch) => `Archived batch ${batch}`);
+            assert.deepEqual(log, [...run, ...run, ...run]);
+            assert.deepEqual(await recordedHours(), [1, 2, 3]);
+        });
+
+        test('is skipped by a replica while another runs it', async () => {
+            const [first, second] = await Promise.all([openJob(), openJob()]);
+            duringBatch = () => {
+                duringBatch = () => undefined;
+                return second.tick();
+            };
+            await first.tick();
+            assert.lengthOf(log, 3);
+        });
+
+        test('stops ticking when it closes, and waits for the current batch, which leaves no record', async () => {
+            const { job, tick } = await openJob();
+            duringBatch = () => {
+                void job.close().then(() => log.push('closed'));
+                return setImmediate();
+            };
+            await tick();
+            await waitFor(() => log.includes('closed'));
+            await tick();
+            assert.deepEqual(log, ['Archived batch 1', 'closed']);
+            assert.deepEqual(await redis.client.keys('*'), []);
+            assert.deepEqual(await recordedHours(), []);
+        });
+
+        test('logs the error of a tick, and records nothing', async () => {
+            const failure = new Error('The batch failed.');
+            duringBatch = () => Promise.reject(failure);
+            await (await openJob()).tick();
+            assert.deepEqual(log, [failure]);
+            assert.deepEqual(await recordedHours(), []);
+        });
+    });
+});
+
+suite("The shop example's excerpts", () => {
+    test('equal the files that their first lines name', () => {
+        const blocks = PAGES.flatMap((page) => ['typescript', 'yaml'].flatMap((language) => blocksOf(page, language)));
+        const excerpts = blocks.flatMap((block) => [...block.matchAll(/^(?:\/\/|#) (examples\/\S+)\n([^]*)/g)]);
+        assert.isNotEmpty(excerpts);
+        for (const [, path = '', excerpt = ''] of excerpts) {
+            const indented = ['', '    ', '        '].map((indent) => excerpt.replaceAll(/^(?=.)/gm, indent));
+            const isInFile = indented.some(
+                (lines) => read(path).startsWith(lines) || read(path).includes(`\n${lines}`),
+            );
+            assert.isTrue(isInFile, `${path} does not contain:\n${excerpt}`);
+        }
+    });
+});
