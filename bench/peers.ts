@@ -1,45 +1,17 @@
-/*
- * Adapters for other lock libraries. They are installed as a separate package when the benchmark starts, so their type
- * declarations are not available at compile time. The interfaces below declare the parts that are used.
- */
-import { execFileSync } from 'node:child_process';
-import { createRequire } from 'node:module';
+/** Adapters for other lock libraries. */
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { MultiSemaphore, Mutex, Semaphore } from 'redis-semaphore';
+import Redlock from 'redlock5';
 import { ioredisAdapter, TTL_MS } from './adapters';
-import type { Connection, Release } from './adapters';
+import type { Release } from './adapters';
 
 /** How often the peers poll a contended key. This is the shortest of their defaults. */
 export const PEER_POLL_INTERVAL_MS = 10;
 
-const PACKAGE_DIRECTORY = join(__dirname, '../../bench');
-const requirePeer = createRequire(join(PACKAGE_DIRECTORY, 'package.json'));
-
-/** @returns the version of each peer by package name */
-export function installPeers(): Record<string, string> {
-    const args = ['ci', '--no-audit', '--no-fund', '--loglevel=error'];
-    execFileSync('npm', args, { cwd: PACKAGE_DIRECTORY, stdio: 'inherit' });
-    return (requirePeer('./package.json') as { dependencies: Record<string, string> }).dependencies;
-}
-
-interface RedisSemaphoreModule {
-    readonly Mutex: new (redis: Connection, key: string, options: object) => RedisSemaphoreLock;
-    readonly Semaphore: new (redis: Connection, key: string, permits: number, options: object) => RedisSemaphoreLock;
-    readonly MultiSemaphore: new (
-        redis: Connection,
-        key: string,
-        permits: number,
-        weight: number,
-        options: object,
-    ) => RedisSemaphoreLock;
-}
-
-interface RedisSemaphoreLock {
-    acquire(): Promise<void>;
-    readonly release: Release;
-}
+export const PEER_VERSIONS = { 'redis-semaphore': versionOf('redis-semaphore'), redlock: versionOf('redlock5') };
 
 export const redisSemaphore = ioredisAdapter('redis-semaphore', ([redis]) => {
-    const { Mutex, Semaphore, MultiSemaphore } = requirePeer('redis-semaphore') as RedisSemaphoreModule;
     const options = { lockTimeout: TTL_MS, acquireTimeout: Infinity, retryInterval: PEER_POLL_INTERVAL_MS };
     return {
         acquire: async (key) => {
@@ -59,25 +31,19 @@ export const redisSemaphore = ioredisAdapter('redis-semaphore', ([redis]) => {
     };
 });
 
-interface RedlockModule {
-    readonly default: new (
-        connections: readonly Connection[],
-        settings: object,
-    ) => {
-        acquire(keys: readonly string[], ttl: number): Promise<{ release: Release }>;
-        on(event: 'error', listener: () => void): void;
-    };
-}
-
 export const redlock = ioredisAdapter('redlock', (connections) => {
-    const { default: Redlock } = requirePeer('redlock') as RedlockModule;
     const settings = { retryCount: -1, retryDelay: PEER_POLL_INTERVAL_MS, retryJitter: PEER_POLL_INTERVAL_MS / 2 };
     const client = new Redlock(connections, settings);
     // It emits an error event for every contended attempt.
     client.on('error', () => undefined);
     const acquireAll = async (keys: readonly string[]): Promise<Release> => {
-        const lock = await client.acquire(keys, TTL_MS);
+        const lock = await client.acquire([...keys], TTL_MS);
         return () => lock.release();
     };
     return { acquire: (key) => acquireAll([key]), acquireAll };
 });
+
+function versionOf(dependency: string): string {
+    const manifest = readFileSync(join(__dirname, '../../node_modules', dependency, 'package.json'), 'utf8');
+    return (JSON.parse(manifest) as { version: string }).version.replace(/^v/, '');
+}

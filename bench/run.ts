@@ -18,7 +18,7 @@ import type { Deployment } from './deployments';
 import { keepCpusAwake } from './machine';
 import { measure } from './measure';
 import type { ScenarioResult } from './measure';
-import { installPeers } from './peers';
+import { PEER_VERSIONS } from './peers';
 import { renderReport, renderSection } from './report';
 import { SCENARIOS } from './scenarios';
 import type { Scenario } from './scenarios';
@@ -34,7 +34,6 @@ async function main(): Promise<void> {
     const rounds = values.rounds === undefined ? undefined : Number(values.rounds);
     if (rounds !== undefined && rounds % 2 !== 1) throw new Error('--rounds must be a positive odd integer.');
     const scenarios = new Map(names.map((name) => [name, selectScenario(name, rounds)]));
-    const peerVersions = installPeers();
     const deployments = await startDeployments();
     const areCpusKeptAwake = values['allow-idle'] !== true && keepCpusAwake();
 
@@ -51,7 +50,7 @@ async function main(): Promise<void> {
 
     if (values.only !== undefined) return;
     const redisVersion = await readInfoField(deployments.loopback, 'redis_version');
-    const versions = { 'Node.js': process.versions.node, Redis: redisVersion, ...peerVersions };
+    const versions = { 'Node.js': process.versions.node, Redis: redisVersion, ...PEER_VERSIONS };
     writeFileSync(CHART_PATH, renderChart(results));
     const sections = [...results.values()].map(renderSection);
     writeFileSync(REPORT_PATH, renderReport(sections, { versions, areCpusKeptAwake }));
