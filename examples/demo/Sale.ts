@@ -72,8 +72,9 @@ export class Sale {
                 if (code === 'SOLD_OUT') return;
                 // On a slow machine, the wait for a killed replica's lock can outlast the retry budget.
                 if (code === 'LOCK_TIMEOUT') continue;
-                if (status !== 200)
+                if (status !== 200) {
                     throw new Error(`${replica.name} responded with ${status} ${code}:\n${replica.log}`);
+                }
                 this.sold += 1;
             }
         } catch (error) {

@@ -140,8 +140,9 @@ class OpenTelemetryListener implements LockListener {
         this.#instruments().histograms[operation.name]?.record(duration / 1000, attributes);
         const span = this.#spans.get(operation)?.setAttributes(attributes);
         if (outcome === 'failed') span?.setStatus({ code: SpanStatusCode.ERROR });
-        if (isNativeError(error))
+        if (isNativeError(error)) {
             span?.setAttribute('error.type', errorCode(error) || error.name).recordException(error);
+        }
         span?.end();
     }
 

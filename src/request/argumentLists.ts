@@ -32,8 +32,9 @@ export function parseCallbackArgs<Callback>(
         validateContext(context);
         normalizeKeys(context, keys);
         const name = method === 'campaign' ? 'onElected' : 'callback';
-        if (typeof options === 'function')
+        if (typeof options === 'function') {
             throw badArgument(name, 'must be the last argument. Put the options before it.');
+        }
         throw badArgument(name, `must be a function, and the last argument, but is ${formatValue(callback)}.`);
     } catch (error) {
         throw withTraceId(error, traceIdOf(context));

@@ -289,8 +289,9 @@ suite('Redlock', () => {
         // Each connection must reconnect to its own node.
         for (const { client } of nodes) await client.call('CLIENT', 'KILL', 'TYPE', 'normal');
         const lease = await lock.acquire(null, 'key');
-        for (const { client } of nodes)
+        for (const { client } of nodes) {
             await waitFor(() => lease.renew().then(() => client.get('key')), lease.holderId);
+        }
         for (const { client } of nodes) {
             await client.del('key');
             await lease.renew();

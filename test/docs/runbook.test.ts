@@ -63,7 +63,8 @@ suite('The runbook', () => {
         const files = readdirSync(join(ROOT, 'src'), { recursive: true, encoding: 'utf8' });
         const sources = files.filter((file) => file.endsWith('.ts')).map((file) => read(`src/${file}`));
         const formats = sources.join().replaceAll(/%[sd]/g, '…');
-        for (const [message = ''] of tableOf(RUNBOOK, 'Message'))
+        for (const [message = ''] of tableOf(RUNBOOK, 'Message')) {
             assert.isTrue(formats.includes(`'${message}`), message);
+        }
     });
 });

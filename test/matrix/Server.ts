@@ -37,8 +37,9 @@ export class Server {
 
     get client(): Redis {
         // A Sentinel closes all connections of a server whose role it changes.
-        if (this.isRunning && this.#client?.status === 'end')
+        if (this.isRunning && this.#client?.status === 'end') {
             this.#client = this.#client.duplicate().on('error', () => undefined);
+        }
         return this.#client ?? assert.fail('The server has not been started.');
     }
 

@@ -166,9 +166,9 @@ export class Model {
         let answered = unanswered;
         if (isSuccess(outcome.reply)) answered = becomes(caller, 'holding', { ticket, validFor: caller.ttl });
         else if (status === 'full') answered = becomes(caller, 'left');
-        else if (status === 'contended' && ticket === undefined)
+        else if (status === 'contended' && ticket === undefined) {
             answered = becomes(caller, 'refused', { ticket: newTicket });
-        else if (status === 'contended') {
+        } else if (status === 'contended') {
             const sleepsFor = Math.min(expiresIn < 0 ? Infinity : expiresIn + 1, POLL_INTERVAL_MS);
             answered = becomes(caller, 'waiting', { ticket: newTicket, validFor: caller.ttl, sleepsFor });
         }

@@ -160,8 +160,9 @@ export const POSTCONDITIONS = {
         const { holderId } = request;
         const [status, ticket, position] = refusalOf(run.reply) ?? [];
         if (status === undefined) return true;
-        if (status === 'full' || request.ticket === undefined)
+        if (status === 'full' || request.ticket === undefined) {
             return after.queueScore(holderId) === 0 || after === before;
+        }
         const reservations = after.members(QUEUE_KEY).size - after.waiters.length;
         return (
             ticket === ticketOf(run, holderId) &&

@@ -147,9 +147,9 @@ export class FakeSocket extends EventEmitter {
             if (name === 'wait') this.#wait(Number(args[0]), Number(args[1]));
             else if (call === undefined) this.#send(encode(this.#execute(name, args)));
             else if (this.server.scriptError !== undefined) this.#send(encode(this.server.scriptError));
-            else if (call.key === this.server.brokenKey)
+            else if (call.key === this.server.brokenKey) {
                 this.#send(encode(new Error('CLUSTERDOWN Hash slot not served')));
-            else if (this.server.beforeScript.spring(call)) this.#backlog.length = 0;
+            } else if (this.server.beforeScript.spring(call)) this.#backlog.length = 0;
             else this.#runScript(call, name, args);
         }
     }

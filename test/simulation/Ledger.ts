@@ -129,8 +129,9 @@ export class Ledger implements ServerObserver {
         clients.set(socket.machine, { servedAt: this.#time.now, connectedAt });
         if (script === 'ACQUIRE' && args[3]) this.#lastPolls.set(`${args[0]} ${key}`, { call, ranAt: this.#time.now });
         else if (script === 'ACQUIRE') this.#lastPolls.delete(`${args[0]} ${key}`);
-        if (script === 'ACQUIRE' && args[2] && !this.#firstPollTimes.has(args[0]))
+        if (script === 'ACQUIRE' && args[2] && !this.#firstPollTimes.has(args[0])) {
             this.#firstPollTimes.set(args[0], this.#time.now);
+        }
         if (script === 'RELEASE') {
             this.#lastReleases.set(`${args[0]} ${key}`, { call, ranAt: this.#time.now });
             // As for the script, a key in its last millisecond is no longer held.

@@ -326,8 +326,9 @@ export class Nemesis {
         const { random, time } = this.#simulator;
         const ttl = random.between(100, 2000);
         const token = `foreign${random.next()}`;
-        while (machine.isOffline || redis.call('set', key, token, 'px', String(ttl), 'nx') === null)
+        while (machine.isOffline || redis.call('set', key, token, 'px', String(ttl), 'nx') === null) {
             await time.sleep(50);
+        }
         this.#checker.ledger.update(server, key);
         const validUntil = time.now + ttl * 0.99;
         const finish = this.#checker.recordGrant({

@@ -69,8 +69,9 @@ export class ReportChecker {
     /** Checks a lease that the current machine has just received, and keeps checking it while it is valid. */
     watch(lease: Lease, minHoldTime = 0): void {
         const deadline = { machine: this.#simulator.time.machine, monotonic: 0, wallClock: 0 };
-        if (!this.#grants.has(lease.holderId))
+        if (!this.#grants.has(lease.holderId)) {
             this.#grants.set(lease.holderId, { lease, receivedAt: this.#simulator.time.now });
+        }
         this.#validLeases.set(lease, deadline);
         this.#checkLease(lease, deadline);
         // The retention counts from the delivery of the release, which can be arbitrarily late.
@@ -131,8 +132,9 @@ export class ReportChecker {
             // Follow the lock through its transfers. After a gap, the same owner can only have a stray reservation.
             let heldUntil = original.fencingToken / 1000 + ROUNDING_MS;
             for (const { endsAt, holderId, startedAt } of this.#ledger.tenures(server, original.key)) {
-                if (ownerOf(holderId) === claim.owner && startedAt <= heldUntil)
+                if (ownerOf(holderId) === claim.owner && startedAt <= heldUntil) {
                     heldUntil = Math.max(heldUntil, endsAt);
+                }
             }
             return heldUntil > this.#simulator.time.now + ROUNDING_MS;
         };
@@ -158,8 +160,9 @@ export class ReportChecker {
         const isOriginal = (holderId: string): boolean =>
             ownerOf(holderId) === owner && !parseHolderId(holderId)?.isResumed;
         const isRestored = this.#simulator.replicas === 0 && [...this.#ledger.restoredHolderIds].some(isOriginal);
-        if (!hasSecondGrant && !isRestored && !this.#mayHaveForgotten(key, owner))
+        if (!hasSecondGrant && !isRestored && !this.#mayHaveForgotten(key, owner)) {
             this.#reportViolation(`lock ${key} was resumed twice`);
+        }
     }
 
     #checkLease(lease: Lease, deadline: Deadline): void {

@@ -167,8 +167,9 @@ export class Simulator {
             // The broken key is a network fault, and the only fault of its simulation.
             this.workload = this.random.pick(this.faultLevel === 'network' ? [...variants, 'brokenKey'] : variants);
         }
-        if (this.workload === 'nested' && this.faultLevel === 'none' && this.random.chance(0.5))
+        if (this.workload === 'nested' && this.faultLevel === 'none' && this.random.chance(0.5)) {
             this.workload = 'deadlocks';
+        }
         this.#clockFault = this.random.chance(0.5) ? 'suspend' : 'step';
         this.time.reset();
         this.restartCount = 0;
@@ -191,8 +192,9 @@ export class Simulator {
         this.servers = this.hosts.map(
             (name) => new FakeServer(this.time, name, serverCount === 1 ? 0 : this.random.between(-5, 5)),
         );
-        for (const primary of hasReplica ? this.servers : [])
+        for (const primary of hasReplica ? this.servers : []) {
             this.#attachReplica(primary, new FakeServer(this.time, 'replica', 0));
+        }
         this.readDelayMs = this.random.chance(0.5) ? this.random.next() : 0;
     }
 

@@ -95,10 +95,12 @@ function checkEviction({ primaries }: Observations): Verdict[] {
     const remedy = 'Set maxmemory-policy to noeviction.';
     return primaries.map(({ address, info: { maxmemory, maxmemory_policy: policy } }) => {
         if (policy === 'noeviction') return ok(`${address} never evicts keys.`);
-        if (policy === undefined)
+        if (policy === undefined) {
             return warning(`${address} does not report its eviction policy through INFO.`, remedy);
-        if (maxmemory === '0')
+        }
+        if (maxmemory === '0') {
             return warning(`${address} will evict locks if it gets a memory limit (${policy}).`, remedy);
+        }
         return error(`${address} evicts locks when it reaches maxmemory (${policy}).`, remedy);
     });
 }

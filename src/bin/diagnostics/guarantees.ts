@@ -124,10 +124,11 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
             `Restore the replicas, and set options.replicas to their number. ${REPLICAS_CAVEATS}`,
         );
     }
-    if (connected === 0)
+    if (connected === 0) {
         return ok(
             `${address} has no connected replicas, so it cannot fail over, unless it has a replica that is down.`,
         );
+    }
     if (gracePeriod === 0) {
         return warning(
             `${state}, but there is no grace period. If the primary restarts without its data, the replicas lose their locks too.`,

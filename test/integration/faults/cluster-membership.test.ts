@@ -27,8 +27,9 @@ suite('An idle client of a Cluster whose primaries change', () => {
     });
 
     async function waitForInfo(line: string): Promise<void> {
-        for (const { client } of [seed, extra])
+        for (const { client } of [seed, extra]) {
             await waitFor(async () => (await client.cluster('INFO')).includes(line));
+        }
     }
 
     async function addPrimary(): Promise<void> {

@@ -209,8 +209,9 @@ suite('releaseLock', () => {
         });
 
         test('matches releases to holds oldest first, so late releases free nothing', async () => {
-            for (const ttl of [SHORT_TTL_MS, SHORT_TTL_MS, TTL_MS])
+            for (const ttl of [SHORT_TTL_MS, SHORT_TTL_MS, TTL_MS]) {
                 await lock.acquireLock(null, 'key', ttl, TIMEOUT_MS);
+            }
             assert.isFalse(await releaseFrees(undefined));
             assert.isFalse(await releaseFrees(undefined));
             assert.isTrue(await releaseFrees(undefined));

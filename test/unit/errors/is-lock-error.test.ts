@@ -29,8 +29,9 @@ suite('isLockError', () => {
     test('returns false for other errors', () => {
         assert.isFalse(isLockError(new Error('LOCK_TIMEOUT')));
         assert.isFalse(isLockError(new BadRequestException('trace', 'INVALID_ORDER', 'The order is invalid.')));
-        for (const code of ['ECONNRESET', 'toString'])
+        for (const code of ['ECONNRESET', 'toString']) {
             assert.isFalse(isLockError(Object.assign(new Error(), { code })));
+        }
     });
 
     test("returns false for another component's error with one of the codes", () => {
