@@ -1,10 +1,8 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Cluster, Redis } from 'ioredis';
-import { RedisLock } from '../src';
-import type { AcquireOptions } from '../src';
-import { connectionSettings, toConfig } from '../test/support/locks';
-import type { Settings } from '../test/support/locks';
+import { RedisLock, type AcquireOptions } from '../src';
+import { connectionSettings, toConfig, type Settings } from '../test/support/locks';
 
 /** The TTL of every lock in the benchmark. */
 export const TTL_MS = 10_000;

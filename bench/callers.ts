@@ -1,8 +1,7 @@
 /* Closed-loop callers: each takes a lock, holds it for a while, releases it and requests it again. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
-import { BARE_POLL_INTERVAL_MS } from './adapters';
-import type { Release } from './adapters';
+import { BARE_POLL_INTERVAL_MS, type Release } from './adapters';
 
 /** Callers start at random within this time. If they started together, they would also poll together. */
 const START_SPREAD_MS = BARE_POLL_INTERVAL_MS;

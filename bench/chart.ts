@@ -1,8 +1,7 @@
 import { AUTO_PIPELINED, thisLock } from './adapters';
 import type { ScenarioResult } from './measure';
 import type { ScenarioName } from './scenarios';
-import { estimate, formatNumber } from './statistics';
-import type { Estimate } from './statistics';
+import { estimate, formatNumber, type Estimate } from './statistics';
 import { COLUMN, columnFor, isCost } from './workloads';
 
 export const CHART_TITLE = 'Throughput and wait times of this lock and other Redis locks';

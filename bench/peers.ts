@@ -3,8 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { MultiSemaphore, Mutex, Semaphore } from 'redis-semaphore';
 import Redlock from 'redlock5';
-import { ioredisAdapter, TTL_MS } from './adapters';
-import type { Release } from './adapters';
+import { ioredisAdapter, TTL_MS, type Release } from './adapters';
 
 /** How often the peers poll a contended key. This is the shortest of their defaults. */
 export const PEER_POLL_INTERVAL_MS = 10;

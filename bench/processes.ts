@@ -1,11 +1,8 @@
 /* Runs callers in child processes, so that they share neither an event loop nor a library's module state. */
-import { fork } from 'node:child_process';
-import type { ChildProcess } from 'node:child_process';
+import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { thisLock } from './adapters';
-import type { LockClient, Target } from './adapters';
-import { countCommands, runCaller } from './callers';
-import type { CallerLog } from './callers';
+import { thisLock, type LockClient, type Target } from './adapters';
+import { countCommands, runCaller, type CallerLog } from './callers';
 import { redisSemaphore, redlock } from './peers';
 
 export const PROCESSES = 4;

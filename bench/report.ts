@@ -1,6 +1,5 @@
 import { availableParallelism } from 'node:os';
-import { BARE_POLL_INTERVAL_MS, TTL_MS } from './adapters';
-import type { LockAdapter } from './adapters';
+import { BARE_POLL_INTERVAL_MS, TTL_MS, type LockAdapter } from './adapters';
 import { CHART_TITLE } from './chart';
 import type { ScenarioResult, Series } from './measure';
 import { PEER_POLL_INTERVAL_MS } from './peers';

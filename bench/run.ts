@@ -13,15 +13,12 @@ import { parseArgs } from 'node:util';
 import { waitFor } from '../test/support/waitFor';
 import { TTL_MS } from './adapters';
 import { renderChart } from './chart';
-import { measureRoundTrip, readInfoField, startDeployments } from './deployments';
-import type { Deployment } from './deployments';
+import { measureRoundTrip, readInfoField, startDeployments, type Deployment } from './deployments';
 import { keepCpusAwake } from './machine';
-import { measure } from './measure';
-import type { ScenarioResult } from './measure';
+import { measure, type ScenarioResult } from './measure';
 import { PEER_VERSIONS } from './peers';
 import { renderReport, renderSection } from './report';
-import { SCENARIOS } from './scenarios';
-import type { Scenario } from './scenarios';
+import { SCENARIOS, type Scenario } from './scenarios';
 
 const REPORT_PATH = 'docs/benchmarks.md';
 const CHART_PATH = 'docs/benchmarks.svg';

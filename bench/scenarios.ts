@@ -1,7 +1,14 @@
-import { bareLock, publishLimit, thisLock, thisLockGivingUp, thisLockWith, TTL_MS } from './adapters';
-import type { IoredisAdapter, LockAdapter } from './adapters';
-import { REDLOCK_NODES } from './deployments';
-import type { DeploymentName } from './deployments';
+import {
+    bareLock,
+    publishLimit,
+    thisLock,
+    thisLockGivingUp,
+    thisLockWith,
+    TTL_MS,
+    type IoredisAdapter,
+    type LockAdapter,
+} from './adapters';
+import { REDLOCK_NODES, type DeploymentName } from './deployments';
 import { redisSemaphore, redlock } from './peers';
 import { PROCESS_ADAPTERS, PROCESSES } from './processes';
 import {
@@ -16,8 +23,8 @@ import {
     uncontended,
     uncontendedMultiKey,
     weighted,
+    type Workload,
 } from './workloads';
-import type { Workload } from './workloads';
 
 /** One table of the report. */
 export interface Scenario {

@@ -1,10 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isLockError } from '../src';
 import type { LockClient, Release } from './adapters';
-import { countCommands, LEAD_IN_MS, runCaller } from './callers';
-import type { CallerLog } from './callers';
-import { measureRoundTrip, readServerCpu } from './deployments';
-import type { Deployment } from './deployments';
+import { countCommands, LEAD_IN_MS, runCaller, type CallerLog } from './callers';
+import { measureRoundTrip, readServerCpu, type Deployment } from './deployments';
 import { runInProcesses } from './processes';
 import { median, quantile, sum } from './statistics';
 

@@ -4,8 +4,7 @@
  * PGlite is PostgreSQL running in this process. The same SQL works with any PostgreSQL client.
  */
 import { PGlite } from '@electric-sql/pglite';
-import { RedisLock } from 'pip-services4-redis-lock-node';
-import type { Lease } from 'pip-services4-redis-lock-node';
+import { RedisLock, type Lease } from 'pip-services4-redis-lock-node';
 
 const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
 

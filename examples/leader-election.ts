@@ -1,10 +1,16 @@
 /** Leader election in a component: every replica opens a Scheduler, and only the leader runs jobs. */
 import { EventEmitter, once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Context, Descriptor, References } from 'pip-services4-components-node';
-import type { IContext, IOpenable, IReferenceable, IReferences } from 'pip-services4-components-node';
-import { RedisLock } from 'pip-services4-redis-lock-node';
-import type { Election } from 'pip-services4-redis-lock-node';
+import {
+    Context,
+    Descriptor,
+    References,
+    type IContext,
+    type IOpenable,
+    type IReferenceable,
+    type IReferences,
+} from 'pip-services4-components-node';
+import { RedisLock, type Election } from 'pip-services4-redis-lock-node';
 
 const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
 

@@ -1,6 +1,5 @@
 /** A semaphore: at most two exports run at a time, across all processes. */
-import { RedisLock } from 'pip-services4-redis-lock-node';
-import type { Lease } from 'pip-services4-redis-lock-node';
+import { RedisLock, type Lease } from 'pip-services4-redis-lock-node';
 
 const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
 

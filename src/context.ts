@@ -1,5 +1,4 @@
-import { ContextResolver } from 'pip-services4-components-node';
-import type { IContext } from 'pip-services4-components-node';
+import { ContextResolver, type IContext } from 'pip-services4-components-node';
 import { badArgument, formatValue } from './errors';
 import { isPromise } from './util/isPromise';
 import { respondsTo } from './util/respondsTo';

@@ -1,8 +1,6 @@
-import { omittedContextHint } from './context';
-import type { LockContext } from './context';
+import { omittedContextHint, type LockContext } from './context';
 import { badArgument, formatKeys, formatValue } from './errors';
-import { isNonEmpty } from './util/NonEmptyArray';
-import type { NonEmptyArray } from './util/NonEmptyArray';
+import { isNonEmpty, type NonEmptyArray } from './util/NonEmptyArray';
 
 /** One lock key, or several that are acquired together: all or none. */
 export type LockKeys = string | readonly string[];

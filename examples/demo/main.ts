@@ -1,7 +1,6 @@
 /** `npm start`: runs the same sale on three replicas of the inventory service, without the lock and then with it. */
 import { redisBinary } from '../../test/support/redisBinary';
-import { Deployment } from './Deployment';
-import type { DeploymentOptions } from './Deployment';
+import { Deployment, type DeploymentOptions } from './Deployment';
 import { Sale } from './Sale';
 import { drawTimeline } from './timeline';
 

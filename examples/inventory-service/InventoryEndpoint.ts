@@ -1,11 +1,16 @@
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { createServer } from 'node:http';
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
 import type { ApplicationException } from 'pip-services4-commons-node';
-import { Context, Descriptor } from 'pip-services4-components-node';
-import type { ConfigParams, IContext, IOpenable, IReferences } from 'pip-services4-components-node';
+import {
+    Context,
+    Descriptor,
+    type ConfigParams,
+    type IContext,
+    type IOpenable,
+    type IReferences,
+} from 'pip-services4-components-node';
 import type { InventoryService } from './InventoryService';
 
 /** The part of the toolkit's `ILogger` that is used here. */

@@ -1,6 +1,13 @@
 import { ConflictException } from 'pip-services4-commons-node';
-import { ContextResolver, Descriptor } from 'pip-services4-components-node';
-import type { ConfigParams, IConfigurable, IContext, IReferenceable, IReferences } from 'pip-services4-components-node';
+import {
+    ContextResolver,
+    Descriptor,
+    type ConfigParams,
+    type IConfigurable,
+    type IContext,
+    type IReferenceable,
+    type IReferences,
+} from 'pip-services4-components-node';
 import type { ILock } from 'pip-services4-redis-lock-node';
 import { WarehouseClient } from './WarehouseClient';
 

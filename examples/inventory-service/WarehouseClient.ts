@@ -1,5 +1,4 @@
-import { ContextResolver } from 'pip-services4-components-node';
-import type { IContext } from 'pip-services4-components-node';
+import { ContextResolver, type IContext } from 'pip-services4-components-node';
 
 /** Client for a warehouse API that has no transactions or conditional writes, which is why callers need a lock. */
 export class WarehouseClient {

@@ -1,5 +1,4 @@
-import { Command } from 'commander';
-import type { ParseOptionsResult } from 'commander';
+import { Command, type ParseOptionsResult } from 'commander';
 import { UsageError } from './exitCodes';
 
 /**

@@ -1,6 +1,5 @@
 import { constants } from 'node:os';
-import { isLockError } from '../errors';
-import type { LockErrorCode } from '../errors';
+import { isLockError, type LockErrorCode } from '../errors';
 
 /**
  * The codes from 64 up follow sysexits.h, so that a caller of `run` can tell them from a command's usual exit codes.

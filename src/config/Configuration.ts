@@ -1,7 +1,6 @@
 import { ConfigParams } from 'pip-services4-components-node';
 import { validateNames } from './parameterNames';
-import { readSettings } from './settings';
-import type { Settings } from './settings';
+import { readSettings, type Settings } from './settings';
 
 /** What one call of `configure` has supplied. It never changes: the next call replaces it. */
 export interface Configuration {

@@ -1,7 +1,6 @@
 /* What each topology requires of its connections. */
 import { badOption } from '../errors';
-import { formatAddress } from './Endpoint';
-import type { Endpoint } from './Endpoint';
+import { formatAddress, type Endpoint } from './Endpoint';
 import type { Settings } from './settings';
 
 const MIN_REDLOCK_NODES = 3;

@@ -1,10 +1,8 @@
 import type { IContext, IReferences } from 'pip-services4-components-node';
 import type { Configuration } from '../config/Configuration';
-import { resolveCredentials, resolveEndpoints } from '../config/connectionConfig';
-import type { Credentials } from '../config/connectionConfig';
+import { resolveCredentials, resolveEndpoints, type Credentials } from '../config/connectionConfig';
 import type { Endpoint } from '../config/Endpoint';
-import { isLockError } from '../errors';
-import type { LookupService } from '../errors';
+import { isLockError, type LookupService } from '../errors';
 import type { ConnectionWarning } from './ConnectionWarning';
 
 type Endpoints = readonly [Endpoint, ...Endpoint[]];

@@ -1,14 +1,11 @@
-import { traceIdOf } from '../context';
-import type { LockContext } from '../context';
+import { traceIdOf, type LockContext } from '../context';
 import { formatKeys, isTransientError, leaseEndedError, toCallerError } from '../errors';
 import type { Measurement } from '../observability/Telemetry';
 import type { AcquireRequest, LeaseKind } from '../request/AcquireRequest';
 import type { Session, SessionMember } from '../session/Session';
 import type { ListNode } from '../util/LinkedList';
-import { isKeyLost } from './Grant';
-import type { Grant } from './Grant';
-import { CAUSE_EXPIRED, CAUSE_KEY_GONE } from './GrantMonitor';
-import type { GrantMonitor, Loss, LossListener } from './GrantMonitor';
+import { isKeyLost, type Grant } from './Grant';
+import { CAUSE_EXPIRED, CAUSE_KEY_GONE, type GrantMonitor, type Loss, type LossListener } from './GrantMonitor';
 
 /** What a lock needs to know about each of its leases, and what it tells them. `LeaseHandle` documents the members. */
 export interface AttachedLease {

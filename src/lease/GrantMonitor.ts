@@ -1,7 +1,6 @@
 import { RENEWALS_PER_TTL } from '../request/AcquireRequest';
 import { monotonicNow, startTimer, stopTimer, timeUntil } from '../util/time';
-import { Deadline } from './Deadline';
-import type { Instant } from './Deadline';
+import { Deadline, type Instant } from './Deadline';
 
 /**
  * With the option `renewDeadline`, the lease ends unless a renewal succeeds within that time. So a renewal begins when

@@ -1,8 +1,7 @@
 /* Interprets the arguments of the constructor of `RedisLock`. */
 import type { ConfigParams } from 'pip-services4-components-node';
 import { isRedisClient, toConfigParams } from '../config/plainConfig';
-import { validateClient } from '../connect/ConnectionFactory';
-import type { IoredisClient } from '../connect/ConnectionFactory';
+import { validateClient, type IoredisClient } from '../connect/ConnectionFactory';
 import { badArgument } from '../errors';
 import type { MemoryStore } from '../store/memory/MemoryStore';
 

@@ -3,8 +3,7 @@
  * also turns contention into the result that the method promises: an error or null.
  */
 import { acquireWhileOpening } from '../acquire/acquireWhileOpening';
-import { Acquisition } from '../acquire/Acquisition';
-import type { AcquireResult, Contention } from '../acquire/Acquisition';
+import { Acquisition, type AcquireResult, type Contention } from '../acquire/Acquisition';
 import { findEnclosingLock, reenter, reentrySettings } from '../acquire/reentrancy';
 import { resume } from '../acquire/resume';
 import { traceIdOf } from '../context';
@@ -12,8 +11,7 @@ import { abortedError, formatKeys, queueFullError, timeoutError, toCallerError }
 import type { AcquiredLock } from '../lease/AcquiredLock';
 import { LeaseHandle } from '../lease/LeaseHandle';
 import type { Telemetry } from '../observability/Telemetry';
-import { validatedKeys, validatedRequest } from '../request/AcquireRequest';
-import type { AcquireRequest, RawAcquireCall } from '../request/AcquireRequest';
+import { validatedKeys, validatedRequest, type AcquireRequest, type RawAcquireCall } from '../request/AcquireRequest';
 import type { SessionManager } from './SessionManager';
 import { explainTimeout, logTimeout } from './timeoutMessages';
 

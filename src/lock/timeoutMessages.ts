@@ -5,8 +5,8 @@
 import type { Contention, Overrun } from '../acquire/Acquisition';
 import { traceIdOf } from '../context';
 import { formatKeys, STILL_COLLECTING_KEYS } from '../errors';
-import type { AcquireRequest } from '../request/AcquireRequest';
 import type { Telemetry } from '../observability/Telemetry';
+import type { AcquireRequest } from '../request/AcquireRequest';
 import { parseHolderId } from '../store/holderId';
 import { wallClockNow } from '../util/time';
 

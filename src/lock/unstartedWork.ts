@@ -4,8 +4,7 @@
  * For example, `next.handle()` in NestJS returns an Observable, which runs the request handler only when the framework
  * subscribes to it. By then the lock has been released, so the handler would run unprotected, and nothing would show it.
  */
-import { badArgument } from '../errors';
-import type { LockError } from '../errors';
+import { badArgument, type LockError } from '../errors';
 
 /**
  * Returns the `BAD_ARGUMENT` error for a result that is an Observable or a generator, and undefined for any other.

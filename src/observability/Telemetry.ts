@@ -3,24 +3,24 @@ import type { IReferences } from 'pip-services4-components-node';
 import type { LockContext } from '../context';
 import { badArgument, formatKeys, isLockError, isQueueFullError, reasonOf } from '../errors';
 import type { LockKeys } from '../keys';
-import { callEach } from './callEach';
-import { COUNTERS, GAUGES } from './LockEvent';
-import type {
-    CounterName,
-    GaugeEvent,
-    GaugeName,
-    LockEvent,
-    LockListener,
-    LockOperation,
-    LogEvent,
-    Outcome,
-} from './LockEvent';
-import { loggerListener } from './PlainLogger';
-import type { PlainLogger } from './PlainLogger';
-import { ToolkitListener } from './ToolkitListener';
-import type { NonEmptyArray } from '../util/NonEmptyArray';
 import { outsideCallerContext } from '../util/asyncContext';
+import type { NonEmptyArray } from '../util/NonEmptyArray';
 import { monotonicNow, startTimer } from '../util/time';
+import { callEach } from './callEach';
+import {
+    COUNTERS,
+    GAUGES,
+    type CounterName,
+    type GaugeEvent,
+    type GaugeName,
+    type LockEvent,
+    type LockListener,
+    type LockOperation,
+    type LogEvent,
+    type Outcome,
+} from './LockEvent';
+import { loggerListener, type PlainLogger } from './PlainLogger';
+import { ToolkitListener } from './ToolkitListener';
 
 /**
  * How often the gauge `lease.oldest_age` is updated while locks are being renewed. The age grows all the time, and the

@@ -1,20 +1,31 @@
 /* The entry point `./opentelemetry`. No other file may import it, because `@opentelemetry/api` is optional. */
 import { isNativeError } from 'node:util/types';
-import { context, metrics, SpanStatusCode, trace } from '@opentelemetry/api';
-import type {
-    Attributes,
-    AttributeValue,
-    Counter,
-    Histogram,
-    MeterProvider,
-    Span,
-    TracerProvider,
+import {
+    context,
+    metrics,
+    SpanStatusCode,
+    trace,
+    type Attributes,
+    type AttributeValue,
+    type Counter,
+    type Histogram,
+    type MeterProvider,
+    type Span,
+    type TracerProvider,
 } from '@opentelemetry/api';
 import { badArgument, errorCode, formatValue } from '../errors';
 import { isPromise } from '../util/isPromise';
 import { GaugeTotals } from './GaugeTotals';
-import { COMPONENT, COUNTERS, GAUGES } from './LockEvent';
-import type { CounterName, EndEvent, LockEvent, LockListener, LockOperation } from './LockEvent';
+import {
+    COMPONENT,
+    COUNTERS,
+    GAUGES,
+    type CounterName,
+    type EndEvent,
+    type LockEvent,
+    type LockListener,
+    type LockOperation,
+} from './LockEvent';
 
 const SCOPE = 'pip-services4-redis-lock-node';
 

@@ -1,9 +1,7 @@
 /* Checks the number and order of arguments. Users of other lock libraries are used to different signatures. */
-import { traceIdOf, validateContext } from '../context';
-import type { LockContext } from '../context';
+import { traceIdOf, validateContext, type LockContext } from '../context';
 import { badArgument, formatValue, withTraceId } from '../errors';
-import { normalizeKeys } from '../keys';
-import type { LockKeys } from '../keys';
+import { normalizeKeys, type LockKeys } from '../keys';
 import type { AcquireOptions } from './AcquireOptions';
 
 /** The arguments after the keys of a method that takes a callback. */

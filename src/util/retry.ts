@@ -1,6 +1,5 @@
 import { outsideCallerContext } from './asyncContext';
-import { LinkedList } from './LinkedList';
-import type { ListNode } from './LinkedList';
+import { LinkedList, type ListNode } from './LinkedList';
 import { monotonicNow, startTimer } from './time';
 
 const INITIAL_DELAY_MS = 50;

@@ -1,8 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ACQUIRE, RELEASE, RENEW, TRANSFER } from '../../src/store/redis/scripts';
 import { waitFor } from '../support/waitFor';
-import { filterNodes } from './Deployment';
-import type { Deployment } from './Deployment';
+import { filterNodes, type Deployment } from './Deployment';
 import type { Network } from './Network';
 import type { RedisNode } from './RedisNode';
 import type { Worker } from './Worker';

@@ -34,21 +34,16 @@ import { parseArgs } from 'node:util';
 import type { Settings } from '../support/locks';
 import { Random } from '../support/Random';
 import { waitFor } from '../support/waitFor';
-import { checkHistory } from './checker';
-import type { CheckedFault, Report } from './checker';
-import { isHealthy, waitForRecovery } from './Deployment';
-import type { Deployment } from './Deployment';
-import { FAULTS, SURVIVABLE_FAULTS, SURVIVABLE_TTL_MS } from './faults';
-import type { Fault } from './faults';
+import { checkHistory, type CheckedFault, type Report } from './checker';
+import { isHealthy, waitForRecovery, type Deployment } from './Deployment';
+import { FAULTS, SURVIVABLE_FAULTS, SURVIVABLE_TTL_MS, type Fault } from './faults';
 import { HistoryWriter, readHistory } from './history';
 import { LOSS_REASONS } from './losses';
 import { recordHealth, recordStalls } from './monitors';
 import { findNamespaceObstacle, isInPrivateNetwork, NetworkNamespace, restartInPrivateNetwork } from './namespaces';
-import { Nemesis } from './Nemesis';
-import type { FaultRecord } from './Nemesis';
+import { Nemesis, type FaultRecord } from './Nemesis';
 import { Network } from './Network';
-import { TOPOLOGIES } from './topologies';
-import type { Topology } from './topologies';
+import { TOPOLOGIES, type Topology } from './topologies';
 import { Worker } from './Worker';
 
 /** The method of the nemesis that runs each schedule. */

@@ -2,14 +2,11 @@
 import { randomUUID } from 'node:crypto';
 import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { RedisLock } from '../../src';
-import type { AcquireOptions, Lease } from '../../src';
+import { RedisLock, type AcquireOptions, type Lease } from '../../src';
 import { clock } from '../support/clock';
-import { toConfig } from '../support/locks';
-import type { Settings } from '../support/locks';
+import { toConfig, type Settings } from '../support/locks';
 import { Random } from '../support/Random';
-import { HistoryWriter } from './history';
-import type { CallEvent, Request } from './history';
+import { HistoryWriter, type CallEvent, type Request } from './history';
 import { recordStalls } from './monitors';
 
 export interface WorkerConfig {

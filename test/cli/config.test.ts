@@ -5,8 +5,7 @@ import { openLock } from '../support/locks';
 import { waitForWaiters } from '../support/lockState';
 import { RedisServer } from '../support/RedisServer';
 import { WaiterGroup } from '../support/WaiterGroup';
-import { runCli, UNREACHABLE_URI, uriOf, writeConfig } from './Cli';
-import type { CliResult } from './Cli';
+import { runCli, UNREACHABLE_URI, uriOf, writeConfig, type CliResult } from './Cli';
 
 const PASSWORD = 'sesame';
 

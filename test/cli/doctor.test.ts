@@ -4,8 +4,7 @@ import { RedisServer } from '../support/RedisServer';
 import { ReplicatedPair } from '../support/ReplicatedPair';
 import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
-import { runCli, UNREACHABLE_URI, uriOf, writeConfig } from './Cli';
-import type { CliOptions } from './Cli';
+import { runCli, UNREACHABLE_URI, uriOf, writeConfig, type CliOptions } from './Cli';
 
 /** Runs `doctor --json`, and asserts that it exits with 1 if, and only if, it reports an error. */
 async function diagnose(options: CliOptions, ...args: readonly string[]): Promise<Finding[]> {

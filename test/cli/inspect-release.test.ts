@@ -1,13 +1,12 @@
 import { randomUUID } from 'node:crypto';
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
-import { waitForWaiters } from '../support/lockState';
 import { connectionSettings, openLock } from '../support/locks';
+import { waitForWaiters } from '../support/lockState';
 import { RedisServer } from '../support/RedisServer';
 import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
-import { Cli, runCli, UNREACHABLE_URI, uriOf } from './Cli';
-import type { CliResult } from './Cli';
+import { Cli, runCli, UNREACHABLE_URI, uriOf, type CliResult } from './Cli';
 
 const APPLICATION_DATA = 'session-secret';
 

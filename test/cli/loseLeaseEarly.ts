@@ -1,6 +1,5 @@
 /** Preloaded into the CLI, so that each lease is lost between its grant and the start of the `withLock` callback. */
-import { RedisLock } from '../../src';
-import type { Lease, LockContext } from '../../src';
+import { RedisLock, type Lease, type LockContext } from '../../src';
 
 const withLock = Reflect.get(RedisLock.prototype, 'withLock');
 

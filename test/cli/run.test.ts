@@ -7,8 +7,7 @@ import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
-import { BINARY, Cli, UNREACHABLE_URI, uriOf, writeConfig } from './Cli';
-import type { CliOptions } from './Cli';
+import { BINARY, Cli, UNREACHABLE_URI, uriOf, writeConfig, type CliOptions } from './Cli';
 
 /** Short enough that a renewal, and with it the discovery of a loss, comes within a second. */
 const SHORT_TTL = ['--ttl', '3000'];

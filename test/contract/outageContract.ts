@@ -1,8 +1,8 @@
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
-import { WaiterGroup } from '../support/WaiterGroup';
-import type { Settings } from '../support/locks';
 import { assertRejects } from '../support/assertRejects';
+import type { Settings } from '../support/locks';
+import { WaiterGroup } from '../support/WaiterGroup';
 import { waitFor } from '../support/waitFor';
 
 type Outage = readonly [description: string, begin: () => unknown, end: () => unknown];

@@ -1,15 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
-import { isLockError } from '../../src';
-import type { RedisLock } from '../../src';
+import { isLockError, type RedisLock } from '../../src';
 import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
-import { PRIORITY_TICKET } from '../../src/store/redlock/RedlockStore';
 import { ACQUIRE } from '../../src/store/redis/scripts';
+import { PRIORITY_TICKET } from '../../src/store/redlock/RedlockStore';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { LockProcess } from '../support/LockProcess';
-import { connectionSettings, openLock } from '../support/locks';
-import type { Settings } from '../support/locks';
+import { connectionSettings, openLock, type Settings } from '../support/locks';
 import { isLocked, waitForWaiters } from '../support/lockState';
 import { holdersKey, queueKey } from '../support/redisKeys';
 import { RedisServer } from '../support/RedisServer';

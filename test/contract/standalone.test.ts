@@ -4,8 +4,8 @@ import { openLock } from '../support/locks';
 import { recordClients } from '../support/recordClients';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
-import { lockContract } from './lockContract';
 import { assertHandoff, rotationContract, scriptCacheContract } from './connectionContract';
+import { lockContract } from './lockContract';
 
 suite('Standalone server', () => {
     let redis: RedisServer;

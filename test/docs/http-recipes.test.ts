@@ -1,13 +1,18 @@
 /** Runs the recipe for HTTP routes as printed, on the real Express and Fastify. */
 import { EventEmitter, once } from 'node:events';
-import { createServer, request as httpRequest } from 'node:http';
-import type { ClientRequest, IncomingMessage, Server, ServerResponse } from 'node:http';
+import {
+    createServer,
+    request as httpRequest,
+    type ClientRequest,
+    type IncomingMessage,
+    type Server,
+    type ServerResponse,
+} from 'node:http';
 import { connect } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { assert } from 'chai';
-import express from 'express';
-import type { RequestHandler } from 'express';
+import express, { type RequestHandler } from 'express';
 import { fastify } from 'fastify';
 import type { RedisLock } from '../../src';
 import { errorCode } from '../../src/errors';

@@ -1,7 +1,6 @@
 /** Work during which the process gets SIGTERM. package.test.ts copies this file next to the recipes. */
 import { once } from 'node:events';
-import { request } from 'node:http';
-import type { ClientRequest, Server } from 'node:http';
+import { request, type ClientRequest, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setImmediate } from 'node:timers/promises';
 import { RedisLock, RunningWork } from 'pip-services4-redis-lock-node';

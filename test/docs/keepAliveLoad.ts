@@ -1,9 +1,7 @@
 /** Sends SIGTERM to its own process under keep-alive load. package.test.ts copies this file next to the recipes. */
 import { once } from 'node:events';
-import { Agent, get } from 'node:http';
-import type { IncomingMessage, Server, ServerResponse } from 'node:http';
-import { connect } from 'node:net';
-import type { AddressInfo, Socket } from 'node:net';
+import { Agent, get, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import { connect, type AddressInfo, type Socket } from 'node:net';
 import { mock } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import type { RedisLock } from 'pip-services4-redis-lock-node';

@@ -1,6 +1,6 @@
 import { assert } from 'chai';
-import { waitForWaiters } from '../support/lockState';
 import { openLock } from '../support/locks';
+import { waitForWaiters } from '../support/lockState';
 import { RedisServer } from '../support/RedisServer';
 import { recipeWith, runRecipe } from './runRecipe';
 

@@ -1,9 +1,7 @@
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
-import { Deployment } from '../../examples/demo/Deployment';
-import type { DeploymentOptions } from '../../examples/demo/Deployment';
-import { SKU } from '../../examples/demo/Replica';
-import type { Replica } from '../../examples/demo/Replica';
+import { Deployment, type DeploymentOptions } from '../../examples/demo/Deployment';
+import { SKU, type Replica } from '../../examples/demo/Replica';
 import { Sale } from '../../examples/demo/Sale';
 import { drawTimeline } from '../../examples/demo/timeline';
 import { afterTest } from '../support/hooks';

@@ -1,7 +1,5 @@
-import { createServer } from 'node:net';
-import type { Server, Socket } from 'node:net';
-import { dial, newHost, PORT } from './network';
-import type { Address, Host } from './network';
+import { createServer, type Server, type Socket } from 'node:net';
+import { dial, newHost, PORT, type Address, type Host } from './network';
 
 /** A TCP proxy. Unlike `TcpProxy`, it listens at a given address, and chooses a target for each connection. */
 export class Relay {

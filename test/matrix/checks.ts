@@ -1,6 +1,5 @@
 /** Checks of clients that have recovered. Each returns its violations. */
-import { PATIENCE_MS } from './Client';
-import type { Client } from './Client';
+import { PATIENCE_MS, type Client } from './Client';
 import { connects } from './network';
 import { all, becomesTrue, every } from './steps';
 

@@ -6,8 +6,7 @@ import { pointName } from './privateNetwork';
 import { Relay } from './Relay';
 import type { Scenario, Stage } from './Scenario';
 import { Server } from './Server';
-import { createClients, createControl, TAG } from './unsharded';
-import type { UnshardedOptions } from './unsharded';
+import { createClients, createControl, TAG, type UnshardedOptions } from './unsharded';
 
 const HOST_NAME = 'redis.test';
 

@@ -2,8 +2,7 @@
 import { once } from 'node:events';
 import { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { AbstractConnector } from 'ioredis';
-import type { Redis } from 'ioredis';
+import { AbstractConnector, type Redis } from 'ioredis';
 import { createAdminClient } from '../support/adminClient';
 import { until } from './steps';
 

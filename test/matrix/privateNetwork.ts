@@ -3,8 +3,7 @@ import assert from 'node:assert';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { inPrivateNetwork, isInPrivateNetwork } from '../chaos/namespaces';
-import { waitForGreeting } from './network';
-import type { Host } from './network';
+import { waitForGreeting, type Host } from './network';
 import { all } from './steps';
 
 /** Packets are dropped when they arrive, because the sender would notice a drop on their way out. */

@@ -40,10 +40,8 @@ import { parseArgs } from 'node:util';
 import { inPrivateNetwork } from '../chaos/namespaces';
 import { redisBinary } from '../support/redisBinary';
 import { findPrivateNetworkObstacle } from './privateNetwork';
-import { seconds, summarize } from './report';
-import type { Result } from './report';
-import { MATRIX } from './scenarios';
-import type { Entry } from './scenarios';
+import { seconds, summarize, type Result } from './report';
+import { MATRIX, type Entry } from './scenarios';
 import { all } from './steps';
 
 const EXIT_CODES = { ok: 0, FAIL: 1, SETUP: 2 } as const;

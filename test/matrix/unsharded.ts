@@ -1,6 +1,5 @@
 /** The clients of the topologies other than Cluster. */
-import { Client } from './Client';
-import type { Activity, ClientOptions } from './Client';
+import { Client, type Activity, type ClientOptions } from './Client';
 import { CONTROL_INDEX, TAGS } from './keys';
 
 /** All keys are on the same servers, so one hash tag is enough. */

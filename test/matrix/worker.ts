@@ -6,10 +6,8 @@ import { inspect } from 'node:util';
 import { HANG_MS, PATIENCE_MS } from './Client';
 import { connects, recordConnects } from './network';
 import { preparePrivateNetwork } from './privateNetwork';
-import { judge } from './report';
-import type { ConnectRates, Result } from './report';
-import { MATRIX } from './scenarios';
-import type { Entry } from './scenarios';
+import { judge, type ConnectRates, type Result } from './report';
+import { MATRIX, type Entry } from './scenarios';
 import { all } from './steps';
 
 const WARM_UP_MS = 700;

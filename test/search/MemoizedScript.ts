@@ -1,5 +1,4 @@
-import { runScript } from '../simulation/lua';
-import type { Call, Reply } from '../simulation/lua';
+import { runScript, type Call, type Reply } from '../simulation/lua';
 
 /** What a script does next, by the reply that it has just received. */
 type Branches = Map<string | number | null, Action>;

@@ -1,15 +1,11 @@
 import { NEW_TICKET, POLL_INTERVAL_MS } from '../../src/store/LockStore';
-import { PRIORITY_TICKET } from '../../src/store/redlock/RedlockStore';
 import { SWEEP_INTERVAL_MS } from '../../src/store/redis/scripts';
+import { PRIORITY_TICKET } from '../../src/store/redlock/RedlockStore';
 import { isSuccess, refusalOf } from './postconditions';
-import { createIdentity, OWNER } from './requests';
-import type { Request } from './requests';
-import { describeMix } from './scenarios';
-import type { Feature, Mix } from './scenarios';
-import { GRACE_PERIOD_MS } from './Server';
-import type { Outcome, Server } from './Server';
-import { STANDBY_KEY, withoutLockKey } from './ServerState';
-import type { Nonce, ServerState } from './ServerState';
+import { createIdentity, OWNER, type Request } from './requests';
+import { describeMix, type Feature, type Mix } from './scenarios';
+import { GRACE_PERIOD_MS, type Outcome, type Server } from './Server';
+import { STANDBY_KEY, withoutLockKey, type Nonce, type ServerState } from './ServerState';
 import type { Caller, World } from './World';
 
 const TTL_MS = GRACE_PERIOD_MS;

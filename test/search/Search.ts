@@ -1,11 +1,9 @@
 import { INVARIANTS } from './invariants';
 import { Model } from './Model';
 import type { Mutant } from './mutants';
-import { describeMix } from './scenarios';
-import type { Feature, Mix } from './scenarios';
+import { describeMix, type Feature, type Mix } from './scenarios';
 import { Server } from './Server';
-import { fingerprintOf } from './World';
-import type { World } from './World';
+import { fingerprintOf, type World } from './World';
 
 export interface Violation {
     /** The postcondition or invariant that does not hold. */

@@ -9,16 +9,12 @@ import {
     TRANSFER,
 } from '../../src/store/redis/scripts';
 import { FakeRedis } from '../simulation/FakeRedis';
-import { WRITE_COMMANDS } from '../simulation/lua';
-import type { Reply } from '../simulation/lua';
+import { WRITE_COMMANDS, type Reply } from '../simulation/lua';
 import { MemoizedScript } from './MemoizedScript';
 import type { Edit } from './mutants';
-import { POSTCONDITIONS } from './postconditions';
-import type { Run } from './postconditions';
-import { encode, fingerprintOfRequest } from './requests';
-import type { Request } from './requests';
-import { afterPause, fingerprintOf, NOW_MS, ServerState, withEarlierNonce } from './ServerState';
-import type { ServerData } from './ServerState';
+import { POSTCONDITIONS, type Run } from './postconditions';
+import { encode, fingerprintOfRequest, type Request } from './requests';
+import { afterPause, fingerprintOf, NOW_MS, ServerState, withEarlierNonce, type ServerData } from './ServerState';
 
 /** No TTL may exceed it. */
 export const GRACE_PERIOD_MS = 3000;

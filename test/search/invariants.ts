@@ -1,7 +1,6 @@
 import { RETAINED_MARK } from '../../src/store/redis/scripts';
 import { ACQUIRED_KEY } from './ServerState';
-import { hasValidLease } from './World';
-import type { Caller, World } from './World';
+import { hasValidLease, type Caller, type World } from './World';
 
 /** What must hold in every state, by statement. These compare Redis with what the callers know. */
 export const INVARIANTS = {

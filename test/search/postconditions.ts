@@ -1,9 +1,14 @@
 import { NEW_TICKET, QUEUE_TTL_MS, RESERVATION_TTL_MS } from '../../src/store/LockStore';
-import { RETAINED_MARK, SHARED_VALUE, STANDBY_TTL_MS, SWEEP_INTERVAL_MS } from '../../src/store/redis/scripts';
-import type { ContendedReply, InspectReply } from '../../src/store/redis/scripts';
+import {
+    RETAINED_MARK,
+    SHARED_VALUE,
+    STANDBY_TTL_MS,
+    SWEEP_INTERVAL_MS,
+    type ContendedReply,
+    type InspectReply,
+} from '../../src/store/redis/scripts';
 import type { Reply } from '../simulation/lua';
-import { identityOf, OWNER } from './requests';
-import type { Request, ScriptName } from './requests';
+import { identityOf, OWNER, type Request, type ScriptName } from './requests';
 import {
     ACQUIRED_KEY,
     fingerprintOf,
@@ -13,8 +18,8 @@ import {
     NOW_MS,
     QUEUE_KEY,
     STANDBY_KEY,
+    type ServerState,
 } from './ServerState';
-import type { ServerState } from './ServerState';
 
 /** One run of a script. */
 export interface Run<Kind extends Request = Request> {

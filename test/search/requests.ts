@@ -1,6 +1,5 @@
 import type { Mode } from './scenarios';
-import { ACQUIRED_KEY, KEYS, LOCK_KEY } from './ServerState';
-import type { Nonce } from './ServerState';
+import { ACQUIRED_KEY, KEYS, LOCK_KEY, type Nonce } from './ServerState';
 
 /** A holder id, and what it encodes. */
 export interface Identity extends Mode {

@@ -1,6 +1,5 @@
 import { assert } from 'chai';
-import { GROUPS } from './scenarios';
-import type { Feature, Mix } from './scenarios';
+import { GROUPS, type Feature, type Mix } from './scenarios';
 import { describeViolation, Search } from './Search';
 
 suite('Exhaustive search of the scripts', () => {

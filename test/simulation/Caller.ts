@@ -1,11 +1,9 @@
 import { isContextObject, traceIdOf } from '../../src/context';
 import { errorCode } from '../../src/errors';
-import { isTransientError } from '../../src/index';
-import type { AcquireOptions, Lease, LockContext, RedisLock } from '../../src/index';
+import { isTransientError, type AcquireOptions, type Lease, type LockContext, type RedisLock } from '../../src/index';
 import type { InvariantChecker } from './InvariantChecker';
 import type { Claim } from './ReportChecker';
-import { MAX_CLOCK_DRIFT, MAX_TTL_MS } from './Simulator';
-import type { Simulator, Workload } from './Simulator';
+import { MAX_CLOCK_DRIFT, MAX_TTL_MS, type Simulator, type Workload } from './Simulator';
 import type { Machine } from './VirtualTime';
 
 export const KEYS = ['a', 'b'];

@@ -2,8 +2,7 @@ import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { FakeRedis } from './FakeRedis';
 import type { Reply } from './lua';
 import type { ReplicationLink } from './ReplicationLink';
-import { Machine } from './VirtualTime';
-import type { VirtualTime } from './VirtualTime';
+import { Machine, type VirtualTime } from './VirtualTime';
 
 /** A client's connection, as far as faults and checks are concerned with it. */
 interface Connection {

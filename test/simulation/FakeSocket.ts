@@ -1,6 +1,6 @@
 import { EventEmitter } from 'node:events';
-import type { Reply } from './lua';
 import type { FakeServer, ScriptCall, ServerObserver } from './FakeServer';
+import type { Reply } from './lua';
 import type { Machine, VirtualTime } from './VirtualTime';
 
 /** The network between the clients and the servers. */

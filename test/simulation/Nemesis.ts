@@ -1,6 +1,6 @@
 import type { RedisLock } from '../../src/index';
-import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { parseHolderId } from '../../src/store/holderId';
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { CHANNEL_PREFIX } from '../../src/store/redis/scripts';
 import { KEYS } from './Caller';
 import type { Snapshot } from './FakeRedis';

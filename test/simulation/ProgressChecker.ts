@@ -1,13 +1,12 @@
 import type { Lease } from '../../src/index';
-import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { parseHolderId } from '../../src/store/holderId';
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { isSharedValue } from '../../src/store/redis/scripts';
 import { PRIORITY_TICKET } from '../../src/store/redlock/RedlockStore';
 import type { FakeServer } from './FakeServer';
 import type { Ledger, Tenure } from './Ledger';
 import type { Claim } from './ReportChecker';
-import { MAX_CLOCK_DRIFT, RELEASE_RECOVERY_MS, WAIT_RECOVERY_MS } from './Simulator';
-import type { Simulator } from './Simulator';
+import { MAX_CLOCK_DRIFT, RELEASE_RECOVERY_MS, WAIT_RECOVERY_MS, type Simulator } from './Simulator';
 import type { Machine } from './VirtualTime';
 
 /** A call that is waiting for its keys, or a candidate that is not the leader. */

@@ -1,5 +1,4 @@
-import { isLockError } from '../../src/index';
-import type { Lease } from '../../src/index';
+import { isLockError, type Lease } from '../../src/index';
 import { parseHolderId } from '../../src/store/holderId';
 import type { FakeServer } from './FakeServer';
 import type { Ledger, Tenure } from './Ledger';

@@ -4,8 +4,7 @@ import * as scripts from '../../src/store/redis/scripts';
 import { Caller, KEYS } from './Caller';
 import { InvariantChecker } from './InvariantChecker';
 import { Nemesis } from './Nemesis';
-import { FAULT_WINDOW_MS, MAX_TTL_MS } from './Simulator';
-import type { Simulator, Workload } from './Simulator';
+import { FAULT_WINDOW_MS, MAX_TTL_MS, type Simulator, type Workload } from './Simulator';
 import type { Machine } from './VirtualTime';
 
 const HOLDER_ID_MODULE_PATH = require.resolve('../../src/store/holderId');

@@ -10,8 +10,7 @@
  * workload, on the unmodified lock.
  */
 import { loadMutated } from './loadMutated';
-import { MUTANTS } from './mutants';
-import type { Mutant } from './mutants';
+import { MUTANTS, type Mutant } from './mutants';
 import { Simulator, WORKLOADS } from './Simulator';
 
 const UNMODIFIED: Mutant = { violation: /./, knownSeed: 1, edits: [], appliesTo: () => true };

@@ -4,8 +4,7 @@ import { weightOf } from '../../src/store/holderId';
 import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { ACQUIRE, RELEASE, RENEW, RENEW_ACQUIRED } from '../../src/store/redis/scripts';
 import { FakeRedis } from './FakeRedis';
-import { runScript } from './lua';
-import type { Call } from './lua';
+import { runScript, type Call } from './lua';
 
 suite('The scripts, in an order that a simulation rarely produces', () => {
     test('a renewal that arrives after the release does not make a record outlast the retained lock', () => {

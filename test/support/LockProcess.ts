@@ -1,12 +1,9 @@
-import { fork } from 'node:child_process';
-import type { ChildProcess } from 'node:child_process';
+import { fork, type ChildProcess } from 'node:child_process';
 import { on, once } from 'node:events';
 import { runInThisContext } from 'node:vm';
-import { RedisLock } from '../../src';
-import type { Lease } from '../../src';
+import { RedisLock, type Lease } from '../../src';
 import { afterTest } from './hooks';
-import { toConfig } from './locks';
-import type { Settings } from './locks';
+import { toConfig, type Settings } from './locks';
 
 /** State of the child process: its lock client, and any leases that a task keeps for a later task. */
 interface ChildState {

@@ -1,6 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { connectionSettings } from './locks';
-import type { Settings } from './locks';
+import { connectionSettings, type Settings } from './locks';
 import { redisBinary } from './redisBinary';
 import { RedisServer } from './RedisServer';
 import { waitFor } from './waitFor';

@@ -1,13 +1,11 @@
 import { assert } from 'chai';
 import { readConfiguration } from '../../src/config/Configuration';
-import { ConnectionFactory } from '../../src/connect/ConnectionFactory';
-import type { IoredisClient } from '../../src/connect/ConnectionFactory';
+import { ConnectionFactory, type IoredisClient } from '../../src/connect/ConnectionFactory';
 import type { RedisConnection } from '../../src/connect/RedisConnection';
 import { defineScript } from '../../src/connect/Script';
 import { assertRejects } from './assertRejects';
 import { afterTest } from './hooks';
-import { toConfig } from './locks';
-import type { Settings } from './locks';
+import { toConfig, type Settings } from './locks';
 import type { RedisServer } from './RedisServer';
 import { waitFor } from './waitFor';
 

@@ -1,9 +1,8 @@
 import type { Redis } from 'ioredis';
-import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { createHolderId } from '../../src/store/holderId';
 import { NEW_TICKET } from '../../src/store/LockStore';
-import { ACQUIRE } from '../../src/store/redis/scripts';
-import type { ContendedReply } from '../../src/store/redis/scripts';
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
+import { ACQUIRE, type ContendedReply } from '../../src/store/redis/scripts';
 
 const TTL_MS = 3_600_000;
 

@@ -1,5 +1,4 @@
-import { createHook } from 'node:async_hooks';
-import type { AsyncLocalStorage } from 'node:async_hooks';
+import { createHook, type AsyncLocalStorage } from 'node:async_hooks';
 import { afterTest } from './hooks';
 import { isInCurrentTest } from './testScope';
 

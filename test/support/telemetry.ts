@@ -1,6 +1,5 @@
 import { format } from 'node:util';
-import { Descriptor, References } from 'pip-services4-components-node';
-import type { IContext } from 'pip-services4-components-node';
+import { Descriptor, References, type IContext } from 'pip-services4-components-node';
 import type { RedisLock } from '../../src';
 import { afterTest } from './hooks';
 import { createLock } from './locks';

@@ -1,5 +1,4 @@
-import { error, ok, warning } from './Finding';
-import type { Finding, Verdict } from './Finding';
+import { error, ok, warning, type Finding, type Verdict } from './Finding';
 import { checkFailover, checkRestart, connectedReplicas } from './guarantees';
 import type { Observations } from './observe';
 

@@ -3,8 +3,7 @@
  * docs/guarantees.md#restart-and-failover.
  */
 import type { Settings } from '../../config/settings';
-import { error, ok, warning } from './Finding';
-import type { Verdict } from './Finding';
+import { error, ok, warning, type Verdict } from './Finding';
 import type { Observations, PrimaryObservation } from './observe';
 
 const FORMER_PRIMARY_DEFINITION =

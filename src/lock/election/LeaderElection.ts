@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { isNativeError } from 'node:util/types';
+import { Acquisition } from '../../acquire/Acquisition';
 import { traceIdOf } from '../../context';
 import {
     badArgument,
@@ -16,16 +17,15 @@ import {
     reasonOf,
     toCallerError,
 } from '../../errors';
-import type { AcquireRequest } from '../../request/AcquireRequest';
-import { Acquisition } from '../../acquire/Acquisition';
 import { LeaseHandle } from '../../lease/LeaseHandle';
 import { onAbort } from '../../lease/signals';
-import type { Session } from '../../session/Session';
 import type { Telemetry } from '../../observability/Telemetry';
+import type { AcquireRequest } from '../../request/AcquireRequest';
+import type { Session } from '../../session/Session';
 import { Backoff } from '../../util/retry';
 import { monotonicNow, sleep, startTimer, stopTimer } from '../../util/time';
-import type { Cleanup, ElectedCallback, Election } from './Election';
 import { unstartedWorkError } from '../unstartedWork';
+import type { Cleanup, ElectedCallback, Election } from './Election';
 
 /** After the callback has failed, other candidates get this long to take over. */
 const FAILED_TERM_BACKOFF_MS = 1000;

@@ -1,5 +1,4 @@
-import { isContextObject, traceIdOf } from '../../context';
-import type { LockContext } from '../../context';
+import { isContextObject, traceIdOf, type LockContext } from '../../context';
 import type { Lease } from '../../lease/Lease';
 
 /**

@@ -1,11 +1,10 @@
-import { traceIdOf, validateContext } from '../../context';
-import type { LockContext } from '../../context';
+import { traceIdOf, validateContext, type LockContext } from '../../context';
 import { formatKeys, toCallerError } from '../../errors';
 import { validateKey } from '../../keys';
 import type { LeaseHandle } from '../../lease/LeaseHandle';
 import { acquireOrNull, acquireOrThrow } from '../dispatch';
-import type { ILock } from './ILock';
 import type { SessionManager } from '../SessionManager';
+import type { ILock } from './ILock';
 import { MAX_EXPECTED_HELD_LEASES, ToolkitLeaseRegistry } from './ToolkitLeaseRegistry';
 
 const RETRY_BUDGET = 'options.retries × options.retry_timeout';

@@ -1,8 +1,6 @@
 import { isTransientError, outageOf } from '../../errors';
-import { ListTable } from '../../util/LinkedList';
-import type { ListNode } from '../../util/LinkedList';
-import { RETRY_BATCH_SIZE, RetryScheduler } from '../../util/retry';
-import type { Retry } from '../../util/retry';
+import { ListTable, type ListNode } from '../../util/LinkedList';
+import { RETRY_BATCH_SIZE, RetryScheduler, type Retry } from '../../util/retry';
 import { monotonicNow } from '../../util/time';
 import { sequenceOf } from '../holderId';
 import type { Release } from '../LockStore';

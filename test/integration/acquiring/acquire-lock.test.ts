@@ -1,8 +1,7 @@
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
 import { assertRejects } from '../../support/assertRejects';
-import { openLock } from '../../support/locks';
-import type { Settings } from '../../support/locks';
+import { openLock, type Settings } from '../../support/locks';
 import { RedisServer } from '../../support/RedisServer';
 import { captureProcessWarnings, openObservedLock, TelemetryRecorder } from '../../support/telemetry';
 import { waitFor } from '../../support/waitFor';

@@ -1,14 +1,13 @@
 import { assert } from 'chai';
 import type { AcquireOptions, Lease, RedisLock } from '../../../src';
-import { scriptKeysFor } from '../../../src/store/redis/auxiliaryKeys';
 import { POLL_INTERVAL_MS } from '../../../src/store/LockStore';
+import { scriptKeysFor } from '../../../src/store/redis/auxiliaryKeys';
 import { ACQUIRE, RELEASE } from '../../../src/store/redis/scripts';
 import { assertRejects } from '../../support/assertRejects';
 import { heapUsedAfterGc } from '../../support/heap';
 import { afterTest } from '../../support/hooks';
 import { LockProcess } from '../../support/LockProcess';
-import { openLock } from '../../support/locks';
-import type { Settings } from '../../support/locks';
+import { openLock, type Settings } from '../../support/locks';
 import { testInOwnProcess } from '../../support/ownProcess';
 import { acquiredKey, queueKey, standbyKey } from '../../support/redisKeys';
 import { RedisServer } from '../../support/RedisServer';

@@ -6,8 +6,8 @@
 import { assert } from 'chai';
 import type { Lease, RedisLock } from '../../../src';
 import { afterTest } from '../../support/hooks';
-import { waitForWaiters } from '../../support/lockState';
 import { openLock } from '../../support/locks';
+import { waitForWaiters } from '../../support/lockState';
 import { RedisServer } from '../../support/RedisServer';
 import { waitFor } from '../../support/waitFor';
 

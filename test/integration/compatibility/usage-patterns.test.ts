@@ -4,8 +4,8 @@
  */
 import { assert } from 'chai';
 import { assertRejects } from '../../support/assertRejects';
-import { waitForWaiters } from '../../support/lockState';
 import { openLock } from '../../support/locks';
+import { waitForWaiters } from '../../support/lockState';
 import { RedisServer } from '../../support/RedisServer';
 import { startShardingProxy } from '../../support/shardingProxy';
 import { waitFor } from '../../support/waitFor';

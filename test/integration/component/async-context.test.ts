@@ -1,13 +1,11 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { once } from 'node:events';
 import { assert } from 'chai';
-import { RedisLock } from '../../../src';
-import type { LockEvent } from '../../../src';
+import { RedisLock, type LockEvent } from '../../../src';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
 import { RetryScheduler } from '../../../src/util/retry';
 import { afterTest } from '../../support/hooks';
-import { toConfig } from '../../support/locks';
-import type { Settings } from '../../support/locks';
+import { toConfig, type Settings } from '../../support/locks';
 import { waitForWaiters } from '../../support/lockState';
 import { RedisServer } from '../../support/RedisServer';
 import { recordSocketContexts } from '../../support/socketContexts';

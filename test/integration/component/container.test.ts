@@ -3,13 +3,19 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { assert } from 'chai';
 import { Container as Container3 } from 'pip-services3-container-nodex';
-import { ConfigParams, Context, Descriptor, Factory } from 'pip-services4-components-node';
-import type { IOpenable, IReferenceable, IReferences } from 'pip-services4-components-node';
+import {
+    ConfigParams,
+    Context,
+    Descriptor,
+    Factory,
+    type IOpenable,
+    type IReferenceable,
+    type IReferences,
+} from 'pip-services4-components-node';
 import { Container } from 'pip-services4-container-node';
-import { DefaultRedisLockFactory } from '../../../src';
-import type { ILock, LockContext } from '../../../src';
-import { RedisServer } from '../../support/RedisServer';
+import { DefaultRedisLockFactory, type ILock, type LockContext } from '../../../src';
 import { assertRejects } from '../../support/assertRejects';
+import { RedisServer } from '../../support/RedisServer';
 
 const CONTEXT = Context.fromTraceId('trace');
 

@@ -6,8 +6,7 @@
 import { once } from 'node:events';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { deserialize } from 'node:v8';
-import { Context, Descriptor, Factory } from 'pip-services4-components-node';
-import type { IContext, IReferences } from 'pip-services4-components-node';
+import { Context, Descriptor, Factory, type IContext, type IReferences } from 'pip-services4-components-node';
 import { RedisLock, RunningWork } from '../../../src';
 import { GracefulProcessContainer } from '../../../src/container/GracefulProcessContainer';
 import { blockEventLoop } from '../../support/eventLoop';

@@ -1,8 +1,6 @@
 import { once } from 'node:events';
-import { createConnection, createServer } from 'node:net';
-import type { AddressInfo, ListenOptions, Socket } from 'node:net';
-import { TLSSocket } from 'node:tls';
-import type { SecureContext } from 'node:tls';
+import { createConnection, createServer, type AddressInfo, type ListenOptions, type Socket } from 'node:net';
+import { TLSSocket, type SecureContext } from 'node:tls';
 import { afterTest } from '../../support/hooks';
 
 /** The first byte of a TLS handshake. */

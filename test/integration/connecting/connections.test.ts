@@ -8,14 +8,13 @@ import { Redis as Redis5 } from 'ioredis5';
 import { Context, Descriptor, References } from 'pip-services4-components-node';
 import { ConnectionParams, CredentialParams, MemoryCredentialStore, MemoryDiscovery } from 'pip-services4-config-node';
 import { RedisLock } from '../../../src';
-import { WaiterGroup } from '../../support/WaiterGroup';
+import { assertRejects } from '../../support/assertRejects';
 import { behindProxy } from '../../support/behindProxy';
 import { afterTest } from '../../support/hooks';
-import { toConfig, createLock, openLock } from '../../support/locks';
-import type { Settings } from '../../support/locks';
+import { createLock, openLock, toConfig, type Settings } from '../../support/locks';
 import { RedisServer } from '../../support/RedisServer';
-import { assertRejects } from '../../support/assertRejects';
 import { captureProcessWarnings } from '../../support/telemetry';
+import { WaiterGroup } from '../../support/WaiterGroup';
 import { waitFor } from '../../support/waitFor';
 
 const DISCOVERY = new Descriptor('pip-services', 'discovery', 'memory', 'default', '1.0');

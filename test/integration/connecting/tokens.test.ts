@@ -1,14 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
-import { Cluster, Redis, SentinelConnector } from 'ioredis';
-import type { RedisOptions } from 'ioredis';
+import { Cluster, Redis, SentinelConnector, type RedisOptions } from 'ioredis';
 import { Descriptor, References } from 'pip-services4-components-node';
 import { CredentialParams } from 'pip-services4-config-node';
 import type { RedisLock } from '../../../src';
 import { assertRejects } from '../../support/assertRejects';
 import { afterTest } from '../../support/hooks';
-import { connectionSettings, createLock, openLock } from '../../support/locks';
-import type { Settings } from '../../support/locks';
+import { connectionSettings, createLock, openLock, type Settings } from '../../support/locks';
 import { RedisCluster } from '../../support/RedisCluster';
 import { RedisServer } from '../../support/RedisServer';
 import { waitFor } from '../../support/waitFor';

@@ -1,7 +1,6 @@
 import { assert } from 'chai';
 import { assertRejects } from '../../support/assertRejects';
-import { openLock } from '../../support/locks';
-import type { Settings } from '../../support/locks';
+import { openLock, type Settings } from '../../support/locks';
 import { RedisServer } from '../../support/RedisServer';
 import { realTime, stubTime } from '../../support/stubTime';
 import { waitFor } from '../../support/waitFor';

@@ -1,8 +1,7 @@
 import { assert } from 'chai';
 import type { AcquireOptions, RedisLock } from '../../../src';
 import { assertRejects } from '../../support/assertRejects';
-import { connectionSettings, openLock } from '../../support/locks';
-import type { Settings } from '../../support/locks';
+import { connectionSettings, openLock, type Settings } from '../../support/locks';
 import { holderIds, waitForWaiters } from '../../support/lockState';
 import { holdersKey, queueKey } from '../../support/redisKeys';
 import { RedisServer } from '../../support/RedisServer';

@@ -1,10 +1,9 @@
 import { once } from 'node:events';
-import { createServer } from 'node:net';
-import type { AddressInfo } from 'node:net';
+import { createServer, type AddressInfo } from 'node:net';
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
-import { FencingBarrier } from '../../../src/store/redlock/FencingBarrier';
 import { ACQUIRE, INSPECT, RELEASE, TRANSFER } from '../../../src/store/redis/scripts';
+import { FencingBarrier } from '../../../src/store/redlock/FencingBarrier';
 import { assertRejects } from '../../support/assertRejects';
 import { afterTest } from '../../support/hooks';
 import { connectionSettings, openLock } from '../../support/locks';

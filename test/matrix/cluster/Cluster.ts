@@ -2,9 +2,8 @@ import assert from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { guardKey, TAGS } from '../keys';
 import { PORT } from '../network';
-import { Node } from './Node';
-import type { NodeOptions } from './Node';
 import { all, every, until } from '../steps';
+import { Node, type NodeOptions } from './Node';
 
 const SLOT_COUNT = 16_384;
 const RESTART_DOWNTIME_MS = 2000;

@@ -1,13 +1,11 @@
 import assert from 'node:assert';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Client } from '../Client';
-import type { Activity, ClientOptions } from '../Client';
+import { Client, type Activity, type ClientOptions } from '../Client';
 import { CONTROL_INDEX, TAGS } from '../keys';
 import { Relay } from '../Relay';
 import type { Stage } from '../Scenario';
 import { every } from '../steps';
-import { Cluster } from './Cluster';
-import type { ClusterOptions } from './Cluster';
+import { Cluster, type ClusterOptions } from './Cluster';
 import type { Node } from './Node';
 
 const MIXED_ACTIVITIES: readonly Activity[] = ['busy', 'busy', 'busy', 'busy', 'idle', 'idle', 'unused', 'unused'];

@@ -4,8 +4,7 @@ import { partition } from '../privateNetwork';
 import { Server } from '../Server';
 import { all, every, until } from '../steps';
 import { TAG } from '../unsharded';
-import { NAME, Sentinel } from './Sentinel';
-import type { Template } from './Sentinel';
+import { NAME, Sentinel, type Template } from './Sentinel';
 
 /** This allows for several elections, because the Sentinels wait for 8 s after a split vote. */
 const FAILOVER_TIMEOUT_MS = 40_000;

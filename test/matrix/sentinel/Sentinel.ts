@@ -1,7 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
-import { dial, PORT, waitForGreeting } from '../network';
-import type { Host } from '../network';
+import { dial, PORT, waitForGreeting, type Host } from '../network';
 import { Server } from '../Server';
 
 /** Every deployment uses this name, as most do in practice. */

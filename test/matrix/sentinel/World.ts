@@ -2,11 +2,9 @@ import assert from 'node:assert';
 import { checkAftermath } from '../checks';
 import type { Client } from '../Client';
 import type { Stage } from '../Scenario';
-import { createClients, createControl } from '../unsharded';
-import type { UnshardedOptions } from '../unsharded';
+import { createClients, createControl, type UnshardedOptions } from '../unsharded';
 import { Group } from './Group';
-import { NAME } from './Sentinel';
-import type { Sentinel } from './Sentinel';
+import { NAME, type Sentinel } from './Sentinel';
 
 export interface WorldOptions extends UnshardedOptions {
     /** Returns the hosts with which the clients are configured. By default, those are the addresses of all Sentinels. */

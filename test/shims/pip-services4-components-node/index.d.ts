@@ -1,5 +1,4 @@
-import { Parameters, References as References3 } from 'pip-services3-commons-nodex';
-import { ConfigParams } from 'pip-services3-commons-nodex';
+import { ConfigParams, Parameters, References as References3 } from 'pip-services3-commons-nodex';
 import { InternalException } from 'pip-services4-commons-node';
 
 export {

@@ -1,6 +1,14 @@
 import { ConnectionParams, CredentialParams } from 'pip-services3-components-nodex';
-import { ConfigParams, Factory, IConfigurable, IContext, INotifiable } from 'pip-services4-components-node';
-import { IReconfigurable, IReferenceable, IReferences } from 'pip-services4-components-node';
+import {
+    ConfigParams,
+    Factory,
+    IConfigurable,
+    IContext,
+    INotifiable,
+    IReconfigurable,
+    IReferenceable,
+    IReferences,
+} from 'pip-services4-components-node';
 
 export { ConnectionParams, ConnectionUtils, CredentialParams } from 'pip-services3-components-nodex';
 

@@ -6,8 +6,8 @@ import { assertRejects } from '../../support/assertRejects';
 import { Gate, runMicrotasks } from '../../support/eventLoop';
 import { openLock } from '../../support/locks';
 import { isLocked, waitForWaiters } from '../../support/lockState';
-import { waitFor } from '../../support/waitFor';
 import { outageError } from '../../support/outageError';
+import { waitFor } from '../../support/waitFor';
 
 suite('Races and slow replies', () => {
     let store: MemoryStore;

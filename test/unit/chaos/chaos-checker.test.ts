@@ -1,9 +1,7 @@
 import { assert } from 'chai';
-import { checkHistory } from '../../chaos/checker';
-import type { CheckedFault, CheckOptions, Report } from '../../chaos/checker';
+import { checkHistory, type CheckedFault, type CheckOptions, type Report } from '../../chaos/checker';
 import type { History, Operation } from '../../chaos/history';
-import { LOSS_REASONS } from '../../chaos/losses';
-import type { ServerEvent } from '../../chaos/losses';
+import { LOSS_REASONS, type ServerEvent } from '../../chaos/losses';
 
 const TTL_MS = 4000;
 /** The ports of the first primary and of its replica. */

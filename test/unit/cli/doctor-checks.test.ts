@@ -1,8 +1,7 @@
 import { assert } from 'chai';
 import { runChecks } from '../../../src/bin/diagnostics/checks';
 import { readSettings } from '../../../src/config/settings';
-import { toConfig } from '../../support/locks';
-import type { Settings } from '../../support/locks';
+import { toConfig, type Settings } from '../../support/locks';
 
 /** Runs one check on reachable primaries with the given INFO fields. Returns lines of "status: message remedy". */
 function judge(name: string, options: Settings, ...infos: readonly Record<string, string>[]): string {

@@ -1,6 +1,5 @@
 import { assert } from 'chai';
-import { resolveTarget } from '../../../src/bin/target';
-import type { TargetOptions } from '../../../src/bin/target';
+import { resolveTarget, type TargetOptions } from '../../../src/bin/target';
 import { writeConfig } from '../../cli/Cli';
 import { afterTest } from '../../support/hooks';
 

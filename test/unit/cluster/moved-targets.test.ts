@@ -5,12 +5,11 @@ import type { ClientEvents } from '../../../src/connect/ioredis/clientEvents';
 import { ClusterDriver } from '../../../src/connect/ioredis/cluster/ClusterDriver';
 import { Dialer } from '../../../src/connect/ioredis/cluster/Dialer';
 import { hashSlotOf } from '../../../src/connect/ioredis/cluster/hashSlots';
-import { SlotMap } from '../../../src/connect/ioredis/cluster/SlotMap';
 import { RoutingTable } from '../../../src/connect/ioredis/cluster/RoutingTable';
+import { SlotMap } from '../../../src/connect/ioredis/cluster/SlotMap';
 import { monotonicNow } from '../../../src/util/time';
 import { afterTest } from '../../support/hooks';
-import { FakeNetwork, PORT, replyError, SILENCE, slotsReply } from './FakeNetwork';
-import type { FakeNode } from './FakeNetwork';
+import { FakeNetwork, PORT, replyError, SILENCE, slotsReply, type FakeNode } from './FakeNetwork';
 
 const KEY = 'key';
 const SLOT = hashSlotOf(KEY);

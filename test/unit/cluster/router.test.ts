@@ -1,17 +1,16 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
+import { isTransientError } from '../../../src';
 import { classifyFailure } from '../../../src/connect/failures';
 import type { Fault } from '../../../src/connect/ioredis/clientEvents';
 import { ClusterDriver } from '../../../src/connect/ioredis/cluster/ClusterDriver';
 import { Dialer } from '../../../src/connect/ioredis/cluster/Dialer';
 import { hashSlotOf } from '../../../src/connect/ioredis/cluster/hashSlots';
 import { MIN_ROUND_INTERVAL_MS } from '../../../src/connect/ioredis/cluster/RefreshLoop';
-import { isTransientError } from '../../../src';
 import { afterTest } from '../../support/hooks';
 import { realTime, stubTime } from '../../support/stubTime';
 import { waitFor } from '../../support/waitFor';
-import { FakeNetwork, PORT, replyError, SILENCE, slotsReply } from './FakeNetwork';
-import type { FakeNode } from './FakeNetwork';
+import { FakeNetwork, PORT, replyError, SILENCE, slotsReply, type FakeNode } from './FakeNetwork';
 
 /** Their hash slots belong to the first and to the second of two primaries. */
 const [KEY, OTHER_KEY] = ['b', 'a'];

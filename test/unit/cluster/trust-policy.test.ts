@@ -5,8 +5,9 @@ import {
     findReplacement,
     isOurCluster,
     nextMapFrom,
+    type Answer,
+    type KnownCluster,
 } from '../../../src/connect/ioredis/cluster/trustPolicy';
-import type { Answer, KnownCluster } from '../../../src/connect/ioredis/cluster/trustPolicy';
 import { PORT, replyError, slotsReply } from './FakeNetwork';
 
 const SEED = '10.0.0.100';

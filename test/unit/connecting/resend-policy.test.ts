@@ -1,6 +1,11 @@
 import { assert } from 'chai';
-import { FIRST_ATTEMPT, FIRST_ATTEMPT_ON_ONE_CONNECTION, decideResend } from '../../../src/connect/resendPolicy';
-import type { Attempt, Circumstances } from '../../../src/connect/resendPolicy';
+import {
+    decideResend,
+    FIRST_ATTEMPT,
+    FIRST_ATTEMPT_ON_ONE_CONNECTION,
+    type Attempt,
+    type Circumstances,
+} from '../../../src/connect/resendPolicy';
 
 const SCRIPT_MISSING = new Error('NOSCRIPT No matching script.');
 const DISCONNECTED = new Error('Connection is closed.');

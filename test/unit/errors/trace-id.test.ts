@@ -1,6 +1,5 @@
 import { assert } from 'chai';
-import { isLockError } from '../../../src';
-import type { Lease, RedisLock } from '../../../src';
+import { isLockError, type Lease, type RedisLock } from '../../../src';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
 import { assertRejects } from '../../support/assertRejects';
 import { openLock } from '../../support/locks';

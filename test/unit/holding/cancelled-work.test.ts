@@ -1,7 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
-import { isLockError } from '../../../src';
-import type { Lease, RedisLock } from '../../../src';
+import { isLockError, type Lease, type RedisLock } from '../../../src';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
 import { assertRejects } from '../../support/assertRejects';
 import { blockEventLoop } from '../../support/eventLoop';

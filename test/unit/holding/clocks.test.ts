@@ -3,9 +3,9 @@ import type { RedisLock } from '../../../src';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
 import { assertRejects } from '../../support/assertRejects';
 import { openLock } from '../../support/locks';
+import { outageError } from '../../support/outageError';
 import { realTime, stubTime } from '../../support/stubTime';
 import { waitFor } from '../../support/waitFor';
-import { outageError } from '../../support/outageError';
 
 const HOUR_MS = 3_600_000;
 

@@ -1,8 +1,8 @@
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
-import { openObservedLock, TelemetryRecorder } from '../../support/telemetry';
 import { realTime, stubTime } from '../../support/stubTime';
+import { openObservedLock, TelemetryRecorder } from '../../support/telemetry';
 
 const TTL_MS = 3_600_000;
 

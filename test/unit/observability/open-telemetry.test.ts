@@ -1,13 +1,16 @@
-import { assert } from 'chai';
 import { context, metrics, SpanStatusCode, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import { PrometheusExporter, PrometheusSerializer } from '@opentelemetry/exporter-prometheus';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base';
-import type { ReadableSpan } from '@opentelemetry/sdk-trace-base';
+import {
+    BasicTracerProvider,
+    InMemorySpanExporter,
+    SimpleSpanProcessor,
+    type ReadableSpan,
+} from '@opentelemetry/sdk-trace-base';
+import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
-import { openTelemetry } from '../../../src/observability/openTelemetry';
-import type { OpenTelemetryOptions } from '../../../src/observability/openTelemetry';
+import { openTelemetry, type OpenTelemetryOptions } from '../../../src/observability/openTelemetry';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
 import { monotonicNow, yieldToEventLoop } from '../../../src/util/time';
 import { read } from '../../docs/pages';

@@ -7,8 +7,9 @@ import {
     mustLeave,
     sentinelsToAsk,
     updateWitnesses,
+    type Knowledge,
+    type Report,
 } from '../../../src/connect/ioredis/sentinel/primaryPolicy';
-import type { Knowledge, Report } from '../../../src/connect/ioredis/sentinel/primaryPolicy';
 
 function at(host: string): HostPort {
     return { host, port: 1 };

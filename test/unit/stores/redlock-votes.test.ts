@@ -1,8 +1,7 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
 import { badOption, noQuorumError } from '../../../src/errors';
-import { collectVotes, countVotes, isDecided, quorumOf } from '../../../src/store/redlock/votes';
-import type { Vote } from '../../../src/store/redlock/votes';
+import { collectVotes, countVotes, isDecided, quorumOf, type Vote } from '../../../src/store/redlock/votes';
 import { Gate } from '../../support/eventLoop';
 import { outageError } from '../../support/outageError';
 

@@ -1,21 +1,16 @@
-import { formatAddress } from '../../../config/Endpoint';
-import type { HostPort } from '../../../config/Endpoint';
+import { formatAddress, type HostPort } from '../../../config/Endpoint';
 import { shuffled } from '../../../util/shuffled';
 import { monotonicNow, waitAtMost } from '../../../util/time';
 import type { ConnectionWarning } from '../../ConnectionWarning';
 import type { ClientEvents, Fault } from '../clientEvents';
-import { ClusterNode } from './ClusterNode';
-import type { NodeOwner } from './ClusterNode';
+import { ClusterNode, type NodeOwner } from './ClusterNode';
 import type { Dialer } from './Dialer';
 import { hashSlotOf } from './hashSlots';
-import { MapSearch } from './MapSearch';
-import type { SearchOwner } from './MapSearch';
-import { MIN_ROUND_INTERVAL_MS, RefreshLoop } from './RefreshLoop';
-import type { Refreshable } from './RefreshLoop';
+import { MapSearch, type SearchOwner } from './MapSearch';
+import { MIN_ROUND_INTERVAL_MS, RefreshLoop, type Refreshable } from './RefreshLoop';
 import { SearchConnections } from './SearchConnections';
 import { SlotMap } from './SlotMap';
-import { isOurCluster } from './trustPolicy';
-import type { KnownCluster } from './trustPolicy';
+import { isOurCluster, type KnownCluster } from './trustPolicy';
 
 /** How long a request waits for a newer slot map: until the next round starts, and then for a few nodes to answer. */
 const MAX_REFRESH_WAIT_MS = MIN_ROUND_INTERVAL_MS + 500;

@@ -1,5 +1,4 @@
-import { formatAddress } from '../../../config/Endpoint';
-import type { HostPort } from '../../../config/Endpoint';
+import { formatAddress, type HostPort } from '../../../config/Endpoint';
 import { monotonicNow, randomDelay, waitAtMost } from '../../../util/time';
 import { isConnectionClosed } from '../../failures';
 import { hasReachedTlsServer, ignoreRepeatedSocketErrors } from '../clientEvents';

@@ -9,8 +9,7 @@
  * configured addresses, decide which group is ours. A process that has just started knows only the seeds, so any other
  * rule could send old and new processes to different primaries.
  */
-import { formatAddress } from '../../../config/Endpoint';
-import type { HostPort } from '../../../config/Endpoint';
+import { formatAddress, type HostPort } from '../../../config/Endpoint';
 
 /**
  * A Sentinel. Only its id and its address together identify it: addresses are reused, and some Helm charts derive the

@@ -1,10 +1,7 @@
 /* Finds out what each Sentinel says, for `redis-lock doctor`. The answers play no part in the choice of the primary. */
-import { formatAddress } from '../../../config/Endpoint';
-import type { HostPort } from '../../../config/Endpoint';
-import { isSameHostPort } from './primaryPolicy';
-import type { Peer } from './primaryPolicy';
-import { outcomeOf } from './Sentinel';
-import type { SettledOutcome } from './Sentinel';
+import { formatAddress, type HostPort } from '../../../config/Endpoint';
+import { isSameHostPort, type Peer } from './primaryPolicy';
+import { outcomeOf, type SettledOutcome } from './Sentinel';
 import type { SentinelConnection } from './SentinelConnection';
 
 export type SentinelOutcome = SettledOutcome & { readonly hostPort: HostPort };

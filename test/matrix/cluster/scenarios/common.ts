@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Cluster } from '../Cluster';
 import { newHost } from '../../network';
-import type { Node } from '../Node';
 import { all } from '../../steps';
+import type { Cluster } from '../Cluster';
+import type { Node } from '../Node';
 import type { World } from '../World';
 
 export const firstPrimary = (ours: Cluster): readonly Node[] => [ours.primary(0)];

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { newHost } from '../../network';
-import { Node } from '../Node';
 import { Server } from '../../Server';
 import { all } from '../../steps';
+import { Node } from '../Node';
 import type { World } from '../World';
 import { loseMajority, revivePrimaries } from './common';
 import type { Scenarios } from './Scenario';

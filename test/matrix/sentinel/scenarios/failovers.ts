@@ -7,8 +7,7 @@ import { Server } from '../../Server';
 import { all } from '../../steps';
 import { Group } from '../Group';
 import { NAME } from '../Sentinel';
-import { BRIEF_OVERLAP, crashFirstMachine, unnoticed } from './common';
-import type { Scenario, Scenarios } from './common';
+import { BRIEF_OVERLAP, crashFirstMachine, unnoticed, type Scenario, type Scenarios } from './common';
 
 /** The Sentinels are right, but a client can miss or misread what they say. */
 export const FAILOVERS: Scenarios = {

@@ -3,8 +3,7 @@ import { newHost } from '../../network';
 import { pointName } from '../../privateNetwork';
 import { all } from '../../steps';
 import type { World } from '../World';
-import { BRIEF_OVERLAP, crashFirstMachine, DOOMED_SEED, service } from './common';
-import type { Scenarios } from './common';
+import { BRIEF_OVERLAP, crashFirstMachine, DOOMED_SEED, service, type Scenarios } from './common';
 
 /** Sentinels join our group, leave it, or change their addresses or ids. */
 export const MEMBERSHIP: Scenarios = {

@@ -1,14 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CLIENTS, newHost } from '../../network';
-import type { Host } from '../../network';
+import { CLIENTS, newHost, type Host } from '../../network';
 import { partition } from '../../privateNetwork';
 import { Relay } from '../../Relay';
 import { Server } from '../../Server';
 import { all } from '../../steps';
 import { NAME } from '../Sentinel';
 import type { World } from '../World';
-import { BRIEF_OVERLAP, publishPodNames, unnoticed, WITH_REPLICAS } from './common';
-import type { Scenarios } from './common';
+import { BRIEF_OVERLAP, publishPodNames, unnoticed, WITH_REPLICAS, type Scenarios } from './common';
 
 /** Some Kubernetes operators let a new Sentinel monitor this address, where no server runs, until they configure it. */
 const LOCALHOST: Host = { host: '127.0.0.1' };

@@ -5,8 +5,7 @@ import { TAG } from '../../unsharded';
 import { Group } from '../Group';
 import { NAME } from '../Sentinel';
 import type { World } from '../World';
-import { BRIEF_OVERLAP, service, WITH_REPLICAS } from './common';
-import type { Scenarios } from './common';
+import { BRIEF_OVERLAP, service, WITH_REPLICAS, type Scenarios } from './common';
 
 /** A second deployment has the same name. The clients must follow most of their seeds, whatever else they have learned. */
 export const STRANGERS: Scenarios = {
