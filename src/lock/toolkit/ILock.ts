@@ -7,7 +7,7 @@ import type { LockContext } from '../../context';
  */
 export interface ILock {
     /**
-     * Makes one attempt to acquire a lock.
+     * Acquires a lock if it is free.
      *
      * @returns false if the lock is taken
      */
