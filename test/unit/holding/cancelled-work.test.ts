@@ -84,6 +84,17 @@ suite('Work that fails under withLock', () => {
         }
     });
 
+    test("keeps the application's own error that wraps the LOCK_LOST of assertHeld", async () => {
+        const call = runAfterLoss(async (lease) => {
+            try {
+                lease.assertHeld();
+            } catch (cause) {
+                throw Object.assign(new Error('The card was charged.', { cause }), { code: 'REFUND_NEEDED' });
+            }
+        });
+        await assertRejects(call, 'REFUND_NEEDED');
+    });
+
     test('keeps an AbortError if the lock was not lost', async () => {
         const error = abortError();
         const call = lock.withLock(null, 'key', () => Promise.reject(error));
