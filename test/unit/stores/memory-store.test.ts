@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { assert } from 'chai';
 import { isTransientError, type Lease, type RedisLock } from '../../../src';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
+import { yieldToEventLoop } from '../../../src/util/time';
 import { lockContract } from '../../contract/lockContract';
 import { assertRejects } from '../../support/assertRejects';
 import { createLock, openLock } from '../../support/locks';
@@ -138,22 +139,23 @@ suite('MemoryStore', () => {
                 for (const phase of ['first', 'second']) {
                     const loop = { hasRun: false };
                     setImmediate(() => (loop.hasRun = true));
-                    for (let round = 0; round < 1000 && !loop.hasRun; round++) await call(lock, lease, round);
+                    for (let round = 0; round < 3000 && !loop.hasRun; round++) await call(lock, lease, round);
                     assert.isTrue(loop.hasRun, `the ${phase} time`);
                 }
             });
         }
     });
 
-    test('finishes a few calls without the event loop, so that a test can advance fake timers past them', async () => {
+    test('finishes hundreds of calls without the event loop, so that a test can advance fake timers past them', async () => {
         const lock = await openLock({}, store);
         // More calls in total than the store answers in one iteration of the event loop.
-        for (let tick = 0; tick < 100; tick++) {
+        for (let tick = 0; tick < 3; tick++) {
             let hasRun = false;
             const nextIteration = new Promise((resolve) => void setImmediate(() => resolve((hasRun = true))));
-            await lock.withLock(null, 'key', (lease) => lease.renew());
+            for (let call = 0; call < 600; call++) await lock.withLock(null, 'key', (lease) => lease.renew());
             assert.isFalse(hasRun);
             await nextIteration;
+            await yieldToEventLoop();
         }
     });
 
