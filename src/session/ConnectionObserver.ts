@@ -165,7 +165,9 @@ export class ConnectionObserver implements StoreListener {
 
     #beginOutage(address: string, cause: Error): void {
         this.#reportedCauses.set(address, new Set([this.#entryFor(address, cause)]));
-        this.#reportIfOpened(() => this.#session.telemetry.connectionLost(this.#nameOf(address), cause));
+        // Discovery may have moved the client by the time of the report.
+        const name = this.#nameOf(address);
+        this.#reportIfOpened(() => this.#session.telemetry.connectionLost(name, cause));
         this.#session.onConnectionChange();
     }
 

@@ -10,6 +10,7 @@ import { Redis } from 'ioredis';
 import { Descriptor, References } from 'pip-services4-components-node';
 import type { LockError, RedisLock } from '../../../src';
 import { ServerDriver } from '../../../src/connect/ioredis/ServerDriver';
+import { yieldToEventLoop } from '../../../src/util/time';
 import { assertRejects } from '../../support/assertRejects';
 import { createCertificate } from '../../support/certificate';
 import { clock } from '../../support/clock';
@@ -201,9 +202,13 @@ suite('A standalone client whose lookups change', () => {
         const lock = await connectTo('redis://A');
         await (await connectTo('redis://B/5')).acquire(null, 'key');
         const endLookup = await disconnectWithSlowLookup(lock);
+        const warnings: string[] = [];
+        lock.setLogger({ info() {}, warn: (message) => void warnings.push(message), error() {} });
         const lease = await lock.acquire(null, 'key', { ttl: 600_000 });
         endLookup();
         await waitFor(() => lease.signal.aborted);
+        assert.include(warnings.join(), `Lost the connection to Redis at ${addresses['A']}`);
+        assert.notInclude(warnings.join(), `Lost the connection to Redis at ${addresses['B']}`);
         assert.isNull(await lock.tryAcquire(null, 'key'));
     });
 
@@ -220,6 +225,28 @@ suite('A standalone client whose lookups change', () => {
         credentialStore.beforeAnswer = () => void setImmediate(() => setImmediate(() => proxy.heal()));
         endLookup();
         assert.isNull(await attempt);
+    });
+
+    test('is not driven off a working address by the slow lookups of its earlier failures', async () => {
+        const lock = await connectTo('redis://A');
+        const gates: Gate[] = [];
+        afterTest(() => gates.forEach((gate) => gate.open()));
+        // Only the first lookup names B.
+        setEntries('redis://B');
+        discovery.beforeAnswer = () => {
+            setEntries('redis://A');
+            gates.push(new Gate());
+            return gates.at(-1)?.opened;
+        };
+        await wiretaps.A.stop();
+        await waitFor(() => gates.length >= 2);
+        gates[0]?.open();
+        await waitFor(() => connectionOf(lock), 'B plain ');
+        const lookupCount = credentialStore.lookupCount;
+        gates[1]?.open();
+        await waitFor(() => credentialStore.lookupCount > lookupCount);
+        await yieldToEventLoop();
+        assert.strictEqual(await connectionOf(lock), 'B plain ');
     });
 
     test('keeps its leases if the new address leads to the same server', async () => {
@@ -300,23 +327,49 @@ suite('A standalone client whose lookups change', () => {
         assert.isBelow(discovery.lookupCount - countBefore, 2 * (6 + (clock() - startedAt) / 400));
     });
 
-    test('starts no second loop of reconnects if a call has started the new client, so close ends all', async () => {
-        await wiretaps.B.stop();
-        const createClient = () =>
-            new Redis(`redis://${addresses['B']}`, { lazyConnect: true, retryStrategy: () => 600_000 });
-        const [driver, client] = [new ServerDriver(createClient(), 'former'), createClient()];
-        afterTest(() => driver.close());
-        driver.start(600_000, { onError() {}, onPrimaryLost() {}, onReady() {}, onWarning() {} });
-        let endPause = (): void => assert.fail('There is no pause.');
-        stubTime({ startTimer: (_delayMs, callback) => realTime.startTimer(600_000, (endPause = callback)) });
-        driver.moveTo(client, 'successor');
-        driver
-            .primaryOf()
-            .call('ping')
-            .catch(() => undefined);
-        await waitFor(() => client.status, 'reconnecting');
-        endPause();
-        assert.strictEqual(client.status, 'reconnecting');
+    suite('and whose first attempt after a move, which a call has started, fails during the pause', () => {
+        let client: Redis;
+        let endPause: () => void;
+        /** For each lookup, whether it may move the driver. */
+        let lookups: boolean[];
+
+        setup(async () => {
+            await wiretaps.B.stop();
+            const createClient = () =>
+                new Redis(`redis://${addresses['B']}`, { lazyConnect: true, retryStrategy: () => 600_000 });
+            lookups = [];
+            const driver = new ServerDriver(createClient(), 'former', async (mayMove) => void lookups.push(mayMove));
+            afterTest(() => driver.close());
+            driver.start(600_000, { onError() {}, onPrimaryLost() {}, onReady() {}, onWarning() {} });
+            stubTime({
+                startTimer: (_delayMs, callback) => {
+                    endPause = () => {
+                        realTime.stopTimer(timer);
+                        callback();
+                    };
+                    const timer = realTime.startTimer(600_000, callback);
+                    return timer;
+                },
+            });
+            client = createClient();
+            driver.moveTo(client, 'successor');
+            driver
+                .primaryOf()
+                .call('ping')
+                .catch(() => undefined);
+            await waitFor(() => client.status, 'reconnecting');
+        });
+
+        test('starts no second loop of reconnects, which close would not end', () => {
+            endPause();
+            assert.strictEqual(client.status, 'reconnecting');
+        });
+
+        test('looks its server up when the pause ends, because the entry may have changed again', () => {
+            assert.isEmpty(lookups);
+            endPause();
+            assert.deepEqual(lookups, [true]);
+        });
     });
 
     suite('and whose own connection asks for TLS', () => {
