@@ -35,8 +35,7 @@ export async function confirm(question: string): Promise<boolean> {
 }
 
 /**
- * Writes directly to the file descriptor. Using `process.stderr` would make a pipe non-blocking, and a child process
- * that shares the pipe could then lose output.
+ * Writes directly to the file descriptor. `replaceStderr.ts` explains why.
  */
 export function writeStderr(text: string): void {
     try {
