@@ -411,6 +411,8 @@ suite('redis-lock run', () => {
 
         test("SIGKILL for run also kills the command's process group", async () => {
             const job = await startWorker('killed', 'sh -c "$WORKER"; true', {});
+            // The command can be running before its watchdog has been told of it. A renewal comes later.
+            await waitForRenewal(job.key);
             job.cli.kill('SIGKILL');
             await waitFor(() => isRunning(job.jobPid), false);
         });
