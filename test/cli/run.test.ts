@@ -477,8 +477,8 @@ suite('redis-lock run', () => {
                 await assertEndsBeforeRelease(job);
             });
 
-            test('a process that has missed the signal gets it once its parent has exited', async () => {
-                const parent = `trap 'sh -c "$LATE" & read line; exit' TERM; echo "worker $$ "; read line`;
+            test('a process that has missed the signal gets it only once the worker has ended', async () => {
+                const parent = `trap '(sh -c "$LATE" &); read line; exit' TERM; echo "worker $$ "; read line`;
                 const env = { WORKER: parent, LATE: 'echo "late $$ "; exec sleep 1000' };
                 const job = await startWorker('draining:late', 'sh -c "$WORKER"; true', { env });
                 job.cli.kill('SIGTERM');
