@@ -492,6 +492,15 @@ suite('redis-lock run', () => {
             });
         });
 
+        test('a lost lock ends the worker of a daemon whose own environment is unreadable', async () => {
+            // Setting a process title overwrites the environment in /proc, but the daemon still passes it on.
+            const daemon = `export $1; sh -c 'echo "worker $$ "; exec sleep 1000'; true`;
+            const script = 'setsid -f env -i sh -c "$DAEMON" sh "$(env | grep ^REDIS_LOCK_RUN_)"; read line';
+            const job = await startWorker('retitled', script, { env: { DAEMON: daemon } });
+            await server.client.del(job.key);
+            await waitFor(() => isRunning(job.jobPid), false);
+        });
+
         test('a lost lock spares the rest of the pipeline', async () => {
             const launcher = 'set -m; "$@" | { head -n 2; sh -c "echo reading; cat" && echo spared; }';
             const job = await startWorker('pipeline', 'sh -c "$WORKER"', { terminal: true, launcher });
