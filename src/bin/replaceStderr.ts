@@ -8,6 +8,13 @@
 import { Writable } from 'node:stream';
 import { STDERR, writeStderr } from './output';
 
+// A module that NODE_OPTIONS preloads may have opened the real streams already, so make their pipes blocking again.
+if (process.getActiveResourcesInfo().includes('PipeWrap')) {
+    for (const real of [process.stdout, process.stderr]) {
+        (real as { _handle?: { setBlocking?(isBlocking: boolean): void } })['_handle']?.setBlocking?.(true);
+    }
+}
+
 const stream = new Writable({
     write(chunk: Buffer, _encoding, done) {
         writeStderr(chunk.toString());
