@@ -249,6 +249,18 @@ suite('A standalone client whose lookups change', () => {
         assert.strictEqual(await connectionOf(lock), 'B plain ');
     });
 
+    test('returns if the entry is rolled back, and the connection breaks again, during a slow lookup', async () => {
+        const lock = await connectTo('redis://A');
+        setEntries('redis://B');
+        const endFirstLookup = await disconnectWithSlowLookup(lock);
+        setEntries('redis://A');
+        const endSecondLookup = await disconnectWithSlowLookup(lock);
+        endFirstLookup();
+        await waitFor(() => connectionOf(lock), 'B plain ');
+        endSecondLookup();
+        await waitFor(() => connectionOf(lock), 'A plain ');
+    });
+
     test('keeps its leases if the new address leads to the same server', async () => {
         const lock = await connectTo('redis://A');
         const lease = await lock.acquire(null, 'key');
@@ -338,7 +350,7 @@ suite('A standalone client whose lookups change', () => {
             const createClient = () =>
                 new Redis(`redis://${addresses['B']}`, { lazyConnect: true, retryStrategy: () => 600_000 });
             lookups = [];
-            const driver = new ServerDriver(createClient(), 'former', async (mayMove) => void lookups.push(mayMove));
+            const driver = new ServerDriver(createClient(), 'former', async (mayMove) => void lookups.push(mayMove()));
             afterTest(() => driver.close());
             driver.start(600_000, { onError() {}, onPrimaryLost() {}, onReady() {}, onWarning() {} });
             stubTime({
