@@ -398,11 +398,13 @@ suite('redis-lock run', () => {
         });
 
         test("spares a service to which a process manager has copied the command's environment", async () => {
+            // Like the daemon of pm2, the manager is older than the command. Its service has a child of its own.
+            const service = `sh -c 'echo \\$\\$; exec cat'; true`;
+            const manager = spawn('sh', ['-c', `read variable; env "$variable" sh -c "${service}"; true`]);
+            afterTest(() => manager.stdin.end());
             const cli = await startScript('env | grep REDIS_LOCK_RUN; exec sleep 1000', 'manager');
             await waitFor(() => /=\d+\n/.test(cli.stdout));
-            const variable = cli.stdout.split('\n')[1] ?? '';
-            const manager = spawn('sh', ['-c', `${variable} sh -c 'echo $$; exec cat'; true`]);
-            afterTest(() => manager.stdin.end());
+            manager.stdin.write(`${cli.stdout.split('\n')[1]}\n`);
             const servicePid = Number(await once(manager.stdout, 'data'));
             cli.kill('SIGTERM');
             await cli.exited;
