@@ -398,9 +398,9 @@ suite('redis-lock run', () => {
         });
 
         test("spares a service to which a process manager has copied the command's environment", async () => {
-            // Like the daemon of pm2, the manager is older than the command. Its service has a child of its own.
-            const service = `sh -c 'echo \\$\\$; exec cat'; true`;
-            const manager = spawn('sh', ['-c', `read variable; env "$variable" sh -c "${service}"; true`]);
+            // Like the daemon of pm2, the manager is older than the command. Its service has a child, and an orphan.
+            const service = `(sleep 60 >&- &); sh -c 'echo \\$\\$; exec cat'; true`;
+            const manager = spawn('sh', ['-c', `read variable; env "$variable" setsid -w sh -c "${service}"; true`]);
             afterTest(() => manager.stdin.end());
             const cli = await startScript('env | grep REDIS_LOCK_RUN; exec sleep 1000', 'manager');
             await waitFor(() => /=\d+\n/.test(cli.stdout));
