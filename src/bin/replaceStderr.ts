@@ -10,7 +10,7 @@ import { STDERR, writeStderr } from './output';
 
 // A module that NODE_OPTIONS preloads may have opened the real streams already, so make their pipes blocking again.
 if (process.getActiveResourcesInfo().includes('PipeWrap')) {
-    for (const real of [process.stdout, process.stderr]) {
+    for (const real of [process.stdin, process.stdout, process.stderr]) {
         (real as { _handle?: { setBlocking?(isBlocking: boolean): void } })['_handle']?.setBlocking?.(true);
     }
 }

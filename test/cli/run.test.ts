@@ -601,17 +601,20 @@ suite('redis-lock run', () => {
         });
 
         for (const preload of ['', 'NODE_OPTIONS="--import node:process"']) {
-            test(`a run that waits does not make the output of the holder non-blocking ${preload}`.trim(), async () => {
-                const script = `${preload} "$@" run shared -- true & read line; grep -h ^flags /proc/$$/fdinfo/[12]`;
-                const cli = run('shared', '--', 'sh', '-c', script, 'sh', process.execPath, BINARY);
-                await waitFor(() => cli.stderr.includes('Waiting for lock'));
-                cli.endInput('\n');
-                const flags = (await cli.result()).stdout.match(/\d+/g) ?? [];
-                assert.deepEqual(
-                    flags.map((octal) => Number.parseInt(octal, 8) & constants.O_NONBLOCK),
-                    [0, 0],
-                );
-            });
+            test(
+                `a run that waits does not make the streams of the holder non-blocking ${preload}`.trim(),
+                async () => {
+                    const script = `exec 3<&0; ${preload} "$@" run shared -- true <&3 & read line; grep -h ^flags /proc/$$/fdinfo/[012]`;
+                    const cli = run('shared', '--', 'sh', '-c', script, 'sh', process.execPath, BINARY);
+                    await waitFor(() => cli.stderr.includes('Waiting for lock'));
+                    cli.endInput('\n');
+                    const flags = (await cli.result()).stdout.match(/\d+/g) ?? [];
+                    assert.deepEqual(
+                        flags.map((octal) => Number.parseInt(octal, 8) & constants.O_NONBLOCK),
+                        [0, 0, 0],
+                    );
+                },
+            );
         }
 
         test('does not undo a change of the terminal mode when it exits', async () => {
