@@ -471,6 +471,18 @@ suite('redis-lock run', () => {
                 await assertEndsBeforeRelease(job);
             });
 
+            test('a child that the worker is just forking gets the signal too', async () => {
+                const fork = `until [ -s "$FORK_FILE" ]; do sleep 0.01; done; sh -c ': > "$FORK_FILE"; exec sleep 60' &`;
+                const env = {
+                    WORKER: `trap 'wait; exit' TERM; echo "worker $$ "; ${fork} wait`,
+                    FORK_FILE: writeConfig(''),
+                    NODE_OPTIONS: `--require ${JSON.stringify(require.resolve('./forkBeforeSignal'))}`,
+                };
+                const job = await startWorker('draining:forking', 'sh -c "$WORKER"; true', { env });
+                job.cli.kill('SIGTERM');
+                await waitFor(() => isRunning(job.jobPid), false);
+            });
+
             test('a worker that was stopped ends too', async () => {
                 const job = await startWorker('draining:stopped', 'sh -c "$WORKER"; true', {});
                 process.kill(job.jobPid, 'SIGSTOP');
