@@ -5,9 +5,8 @@
 - descriptor: "pip-services:logger:console:default:1.0"
   level: {{LOG_LEVEL}}{{#unless LOG_LEVEL}}info{{/unless}}
 
-# The lock looks up its discovery_key here. The toolkit's MemoryDiscovery ignores entries in a YAML file, so the
-# example uses a subclass that reads them: examples/inventory-service/ConfigurableDiscovery.ts.
-- descriptor: "pip-services:discovery:memory:default:1.0"
+# The lock looks up its discovery_key here.
+- descriptor: "pip-services:discovery:static:default:1.0"
   redis:
     host: {{REDIS_SERVICE_HOST}}{{#unless REDIS_SERVICE_HOST}}localhost{{/unless}}
     port: {{REDIS_SERVICE_PORT}}{{#unless REDIS_SERVICE_PORT}}6379{{/unless}}

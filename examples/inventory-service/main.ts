@@ -2,15 +2,12 @@
 import { Descriptor, Factory } from 'pip-services4-components-node';
 import { DefaultRedisLockFactory } from 'pip-services4-redis-lock-node';
 import { GracefulProcessContainer } from 'pip-services4-redis-lock-node/container';
-import { ConfigurableDiscovery } from './ConfigurableDiscovery';
 import { InventoryEndpoint } from './InventoryEndpoint';
 import { InventoryService } from './InventoryService';
 
 const factory = new Factory();
 factory.registerAsType(new Descriptor('inventory', 'endpoint', 'http', '*', '1.0'), InventoryEndpoint);
 factory.registerAsType(new Descriptor('inventory', 'service', 'default', '*', '1.0'), InventoryService);
-// The factory that was added last takes precedence, so this replaces the toolkit's MemoryDiscovery.
-factory.registerAsType(new Descriptor('pip-services', 'discovery', 'memory', '*', '1.0'), ConfigurableDiscovery);
 
 const container = new GracefulProcessContainer('inventory', 'Sells items without overselling');
 container.addFactory(factory);

@@ -2,15 +2,12 @@ import { Descriptor, Factory } from 'pip-services4-components-node';
 import { DefaultRedisLockFactory } from 'pip-services4-redis-lock-node';
 import { GracefulProcessContainer } from 'pip-services4-redis-lock-node/container';
 import { ArchiveJob } from './ArchiveJob.js';
-import { ConfigurableDiscovery } from './ConfigurableDiscovery.js';
 import { Database } from './Database.js';
 import { drainingHttpFactory } from './drainingHttpFactory.js';
 import { OrderController } from './OrderController.js';
 import { OrderService } from './OrderService.js';
 
 const factory = new Factory();
-// A factory that you add takes precedence over the built-in ones, so this replaces MemoryDiscovery.
-factory.registerAsType(new Descriptor('pip-services', 'discovery', 'memory', '*', '1.0'), ConfigurableDiscovery);
 factory.registerAsType(new Descriptor('shop', 'database', 'postgres', '*', '1.0'), Database);
 factory.registerAsType(new Descriptor('shop', 'service', '*', '*', '1.0'), OrderService);
 factory.registerAsType(new Descriptor('shop', 'job', 'archive', '*', '1.0'), ArchiveJob);

@@ -10,6 +10,7 @@ import { withoutBlankValues } from '../config/connectionConfig';
 import { UsageError } from './exitCodes';
 
 const LOCK = new Descriptor('*', 'lock', 'redis', '*', '*');
+const STATIC_DISCOVERY = new Descriptor('*', 'discovery', 'static', '*', '*');
 const MEMORY_DISCOVERY = new Descriptor('*', 'discovery', 'memory', '*', '*');
 const MEMORY_CREDENTIAL_STORE = new Descriptor('*', 'credential-store', 'memory', '*', '*');
 
@@ -18,8 +19,9 @@ export interface ContainerConfig {
     /** The parameters of the Redis lock component. */
     readonly config: ConfigParams;
     /**
-     * The in-memory discovery services and credential stores that the file declares. Any other kind is left out,
-     * because its implementation is part of the application and is not available to the command line.
+     * The file's discovery services of the kinds `static` and `memory`, and its credential stores of the kind `memory`.
+     * Any other kind is left out, because its implementation is part of the application and is not available to the
+     * command line.
      */
     readonly references: References;
     /** The lock's `discovery_key` and `store_key` parameters that these references cannot resolve. */
@@ -40,9 +42,10 @@ interface Component {
  */
 export function readContainerConfig(path: string, lockName?: string): ContainerConfig {
     const components = readComponents(path);
-    const ofKind = (kind: Descriptor): Component[] => components.filter(({ descriptor }) => kind.match(descriptor));
+    const ofKind = (...kinds: Descriptor[]): Component[] =>
+        components.filter(({ descriptor }) => kinds.some((kind) => kind.match(descriptor)));
     const { config } = selectLock(path, ofKind(LOCK), lockName);
-    const discoveries = ofKind(MEMORY_DISCOVERY);
+    const discoveries = ofKind(STATIC_DISCOVERY, MEMORY_DISCOVERY);
     const stores = ofKind(MEMORY_CREDENTIAL_STORE);
 
     const references = new References();

@@ -1,11 +1,13 @@
 import { Descriptor, Factory } from 'pip-services4-components-node';
 import { RedisLock } from '../lock/RedisLock';
+import { StaticDiscovery } from './StaticDiscovery';
 
 /**
- * Creates a {@link RedisLock} for the descriptor `pip-services:lock:redis:*:1.0`.
+ * Creates a {@link RedisLock} for the descriptor `pip-services:lock:redis:*:1.0`, and a {@link StaticDiscovery} for
+ * `pip-services:discovery:static:*:1.0`.
  *
- * `DefaultRedisFactory` of pip-services4-redis-node registers the same descriptor. If you use both factories, add this
- * one last, because the container prefers the factory that was added last.
+ * `DefaultRedisFactory` of pip-services4-redis-node registers the lock's descriptor too. If you use both factories, add
+ * this one last, because the container prefers the factory that was added last.
  *
  * @example
  * ```ts
@@ -16,5 +18,7 @@ export class DefaultRedisLockFactory extends Factory {
     constructor() {
         super();
         this.registerAsType(new Descriptor('pip-services', 'lock', 'redis', '*', '1.0'), RedisLock);
+        // As `memory`, this class would replace one that the application has registered for that kind.
+        this.registerAsType(new Descriptor('pip-services', 'discovery', 'static', '*', '1.0'), StaticDiscovery);
     }
 }

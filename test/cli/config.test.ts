@@ -52,9 +52,15 @@ suite('redis-lock --config', () => {
         assert.strictEqual((await running).exitCode, 0);
     });
 
-    test("resolves the file's in-memory discovery and credential store, with placeholders from the environment", async () => {
+    test("resolves the file's static discovery and its credential store, with placeholders from the environment", async () => {
         const env = { REDIS_SERVICE_HOST: server.host, REDIS_SERVICE_PORT: String(server.port), REDIS_PASS: PASSWORD };
         assertLists(await runCli(['list', '--config', join(ROOT, 'config/config.yml')], { env }), 'app:order');
+    });
+
+    test('resolves the entries of a discovery service of the kind memory too', async () => {
+        const discovery = `- { descriptor: "pip-services:discovery:memory:default:1.0", redis: { uri: "${uriWithPassword}" } }\n`;
+        const file = writeConfig(discovery + lockComponent('connection: { discovery_key: redis }'));
+        assertLists(await runCli(['list', '--config', file]), 'order');
     });
 
     test('ignores REDIS_URI when the file has a usable connection', async () => {

@@ -6,7 +6,6 @@ import { mock } from 'node:test';
 import { assert } from 'chai';
 import { ConfigParams, Context, Descriptor, Factory } from 'pip-services4-components-node';
 import { Container } from 'pip-services4-container-node';
-import { ConfigurableDiscovery } from '../../examples/inventory-service/ConfigurableDiscovery';
 import { DefaultRedisLockFactory } from '../../src';
 import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
@@ -23,9 +22,8 @@ function createContainer(yaml: string, { host, port }: RedisServer): Container {
     writeFileSync(path, yaml);
 
     const factory = new Factory();
-    factory.register(new Descriptor('shop', '*', '*', '*', '1.0'), () => ({}));
+    for (const group of ['app', 'shop']) factory.register(new Descriptor(group, '*', '*', '*', '1.0'), () => ({}));
     factory.register(new Descriptor('pip-services', 'endpoint', '*', '*', '1.0'), () => ({}));
-    factory.registerAsType(new Descriptor('pip-services', 'discovery', 'memory', '*', '1.0'), ConfigurableDiscovery);
     for (const type of ['discovery', 'credential-store']) {
         const store = new RemoteStore();
         store.entries.set('redis-address', [{ host, port }]).set('redis-login', [{}]);

@@ -28,14 +28,12 @@ import { ConfigParams, Context, Descriptor, Factory } from 'pip-services4-compon
 import { Container } from 'pip-services4-container-node';
 import { DefaultRedisLockFactory } from 'pip-services4-redis-lock-node';
 import { Billing } from './Billing.js';
-import { ConfigurableDiscovery } from './billingDiscovery.js';
 import { memoryLockFactory } from './memoryLockFactory.js';
 
 const [config = '', password] = process.argv.slice(2);
 const context = Context.fromTraceId('docs');
 const billing = new Billing();
 const factory = new Factory();
-factory.registerAsType(new Descriptor('pip-services', 'discovery', 'memory', '*', '1.0'), ConfigurableDiscovery);
 factory.register(new Descriptor('shop', 'billing', '*', '*', '1.0'), () => billing);
 
 const container = new Container('shop');
@@ -221,7 +219,6 @@ suite('Packed package', function () {
         for (const [index, snippet] of SNIPPETS.entries()) write(`snippet${index}.ts`, [snippetToModule(snippet)]);
         project.write('fixtures.ts', read('test/docs/fixtures.ts'));
         project.write('runBilling.ts', RUN_BILLING);
-        project.write('billingDiscovery.ts', read('examples/inventory-service/ConfigurableDiscovery.ts'));
         project.write('runSnippets.ts', RUN_SNIPPETS);
         project.write('runHttpServer.ts', RUN_HTTP_SERVER);
         project.write('keepAliveLoad.ts', read('test/docs/keepAliveLoad.ts'));

@@ -1,6 +1,6 @@
 - descriptor: "pip-services:logger:console:default:1.0" # reports outages and lost locks
 
-- descriptor: "pip-services:discovery:memory:default:1.0"
+- descriptor: "pip-services:discovery:static:default:1.0"
   redis:
     host: localhost
     port: 6379

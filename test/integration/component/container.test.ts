@@ -13,7 +13,7 @@ import {
     type IReferences,
 } from 'pip-services4-components-node';
 import { Container } from 'pip-services4-container-node';
-import { DefaultRedisLockFactory, type ILock, type LockContext } from '../../../src';
+import { DefaultRedisLockFactory, StaticDiscovery, type ILock, type LockContext } from '../../../src';
 import { assertRejects } from '../../support/assertRejects';
 import { RedisServer } from '../../support/RedisServer';
 
@@ -54,6 +54,17 @@ const LOCK_YAML = `
   options:
     connect_timeout: 1000
     ttl: {{TTL}}`;
+
+suite('DefaultRedisLockFactory', () => {
+    test('creates the static discovery service, and leaves the kind memory to other factories', () => {
+        const factory = new DefaultRedisLockFactory();
+        assert.instanceOf(
+            factory.create(Descriptor.fromString('pip-services:discovery:static:a:1.0')),
+            StaticDiscovery,
+        );
+        assert.isNull(factory.canCreate(Descriptor.fromString('pip-services:discovery:memory:a:1.0')));
+    });
+});
 
 suite('In a container', () => {
     const directory = mkdtempSync(join(tmpdir(), 'redis-lock-'));
