@@ -9,6 +9,7 @@
   redis:
     password: "{{{REDIS_PASS}}}"
 
+# A restart or failover of Redis can admit a second holder: see docs/guarantees.md#which-option-to-set.
 - descriptor: "pip-services:lock:redis:default:1.0"
   connection:
     discovery_key: redis
@@ -16,9 +17,6 @@
   credential:
     store_key: redis
   {{/if}}
-  options:
-    ttl: 10000 # how long a crashed replica keeps its locks
-    grace_period: 10000 # at least the longest TTL that the service uses
 
 - descriptor: "shop:database:postgres:default:1.0"
   connection:
