@@ -8,7 +8,7 @@
     uri: redis://primary.example.com:6379
   options:
     ttl: 30000
-    # A restarted server grants no locks for this long. No call may ask for a longer TTL than this.
+    # A restarted server grants no locks for this long. No call may ask for a longer ttl or minHoldTime than this.
     grace_period: 30000
     # The number of replicas that each primary has. While one of them is down, no lock can be acquired or renewed.
     # The exception is a replica that has just been promoted, which can usually grant locks alone,

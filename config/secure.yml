@@ -1,5 +1,6 @@
 ---
 # A lock with TLS and its own ACL user. docs/configuration.md#acl-permissions shows how to create the user.
+# A restart or failover can admit a second holder: see docs/guarantees.md#which-option-to-set.
 - descriptor: "pip-services:lock:redis:default:1.0"
   connection:
     host: redis.example.com
@@ -9,7 +10,6 @@
     username: locks
     password: "{{{REDIS_PASS}}}"
   options:
-    ttl: 30000
     key_prefix: "orders:"
     connect_timeout: 5000
     command_timeout: 3000

@@ -1,6 +1,7 @@
 ---
 # A lock on a primary that is managed by Redis Sentinel. docs/topologies.md#sentinel explains how to set it up safely.
 # Apply docs/topologies.md#server-settings-for-sentinel, or a crash of the primary ends every lease.
+# A restart or failover can admit a second holder: see docs/guarantees.md#which-option-to-set.
 - descriptor: "pip-services:lock:redis:default:1.0"
   # List every Sentinel by a stable host name. Do not list the Redis servers.
   connections:
@@ -18,6 +19,3 @@
     # The name under which the Sentinels monitor the primary. Give each deployment its own name and passwords.
     sentinel_name: orders-production
     key_prefix: "orders:"
-    # A failover can admit a second holder, unless you set this option to the primary's number of replicas. Locking
-    # then stops while a replica is down, so read docs/guarantees.md#restart-and-failover first.
-    # replicas: 2

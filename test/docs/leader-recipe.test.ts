@@ -129,8 +129,7 @@ suite('A leader that is paused past its lease while it sleeps', () => {
             stubTime({ monotonicNow: () => realTime.monotonicNow() + pausedMs });
             const lease = await (await openLock({}, new MemoryStore())).acquire(null, key);
             const worker = { runDueJobs: async () => assert.strictEqual(pausedMs, 0, 'A job started after the pause') };
-            const campaign = (_context: null, _key: string, _options: object, lead: (lease: Lease) => unknown) =>
-                lead(lease);
+            const campaign = (_context: null, _key: string, lead: (lease: Lease) => unknown) => lead(lease);
             // The sleep ends before the lease's own timer runs, as it does if it was due first.
             const pause = async (): Promise<void> => void (pausedMs += lease.ttl);
             const [open] = recipeWith(`campaign(context, '${key}'`).split('// In its close():');
