@@ -6,6 +6,11 @@ import type { Settings } from '../../config/settings';
 import { error, ok, warning, type Verdict } from './Finding';
 import type { Observations, PrimaryObservation } from './observe';
 
+/** Precedes each advice to set `options.grace_period` or `options.replicas`, which many services do not need. */
+const WHO_NEEDS_THE_OPTION =
+    'Change the options only if some work checks no fencing token, and a second holder is worse than a pause ' +
+    '(see docs/guarantees.md#which-option-to-set).';
+
 const FORMER_PRIMARY_DEFINITION =
     'A former primary is a server that has already been the primary since it last started.';
 
@@ -15,7 +20,7 @@ const FORMER_PRIMARY_DEFINITION =
  */
 const REPLICAS_CAVEATS =
     'Count every replica that can be promoted, including those that are down. ' +
-    'The option turns on a grace period, which no TTL may exceed, and locking stops while a replica is down. ' +
+    'The option turns on a grace period, which no ttl or minHoldTime may exceed, and locking stops while a replica is down. ' +
     'A replica that is promoted for the first time may grant locks alone. ' +
     'But if a crash promotes a former primary, all locking stops until the crashed server is back. ' +
     FORMER_PRIMARY_DEFINITION;
@@ -32,7 +37,8 @@ export function checkRestart({ settings, primaries }: Observations): Verdict[] {
     return [
         warning(
             'A lock can have two holders after a restart that loses data.',
-            `Set options.grace_period to your longest TTL (at least ${settings.ttl}) on all clients.`,
+            `${WHO_NEEDS_THE_OPTION} Set options.grace_period to ${settings.ttl} on all clients. ` +
+                'Raise it if you raise options.ttl, or if a call has a longer ttl or minHoldTime.',
         ),
     ];
 }
@@ -48,7 +54,7 @@ export function checkFailover(observations: Observations): Verdict[] {
         return [
             warning(
                 `The primaries have ${counts.join(', ')} replicas, and a lock can have two holders after a failover.`,
-                `Give every primary the same number of replicas, and set options.replicas to that number. ${REPLICAS_CAVEATS}`,
+                `${WHO_NEEDS_THE_OPTION} Give every primary the same number of replicas, and set options.replicas to that number. ${REPLICAS_CAVEATS}`,
             ),
         ];
     }
@@ -98,7 +104,7 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected === undefined) {
         return warning(
             `${address} does not report its replicas through INFO, so the effect of a failover is unknown.`,
-            `If it can fail over, options.replicas must equal its number of replicas. ${REPLICAS_CAVEATS}`,
+            `${WHO_NEEDS_THE_OPTION} If it can fail over, options.replicas must equal its number of replicas. ${REPLICAS_CAVEATS}`,
         );
     }
 
@@ -106,7 +112,7 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected > required) {
         return warning(
             `${state} but options.replicas is ${required}, so a lock can have two holders after a failover.`,
-            `Set options.replicas to the number of replicas on all clients. ${REPLICAS_CAVEATS}`,
+            `${WHO_NEEDS_THE_OPTION} Set options.replicas to the number of replicas on all clients. ${REPLICAS_CAVEATS}`,
         );
     }
     if (connected < required) {
@@ -120,7 +126,7 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected === 0 && settings.topology === 'sentinel') {
         return warning(
             `${state}, and a lock can have two holders if Sentinel promotes a disconnected replica.`,
-            `Restore the replicas, and set options.replicas to their number. ${REPLICAS_CAVEATS}`,
+            `Restore the replicas. ${WHO_NEEDS_THE_OPTION} Set options.replicas to the number of replicas. ${REPLICAS_CAVEATS}`,
         );
     }
     if (connected === 0) {

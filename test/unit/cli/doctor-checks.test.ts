@@ -20,6 +20,7 @@ function judge(name: string, options: Settings, ...infos: readonly Record<string
 const withReplicas = (count: number): Record<string, string> => ({ connected_slaves: String(count) });
 const REDLOCK = { 'options.topology': 'redlock' };
 const SENTINEL = { 'options.topology': 'sentinel', 'options.sentinel_name': 'locks' };
+const CONDITION = /only if some work checks no fencing token, and a second holder is worse than a pause/;
 
 suite('Doctor checks', () => {
     test('an eviction policy without a memory limit is only a warning', () => {
@@ -35,6 +36,10 @@ suite('Doctor checks', () => {
             assert.match(judge('restart', { 'options.ttl': 5000 }, {}), /^warning: .*options.grace_period .*5000/);
         });
 
+        test('says who needs a grace period', () => {
+            assert.match(judge('restart', {}, {}), CONDITION);
+        });
+
         test('is safe with a grace period', () => {
             assert.match(judge('restart', { 'options.grace_period': 30_000 }, {}), /^ok: .*30000 ms/);
         });
@@ -42,6 +47,42 @@ suite('Doctor checks', () => {
         test('is safe with the default grace period of Redlock', () => {
             assert.match(judge('restart', REDLOCK, {}, {}, {}), /^ok/);
         });
+    });
+
+    suite('the fix for a slow failover', () => {
+        function remedyFor(options: Settings): string | undefined {
+            const findings = runChecks({
+                settings: readSettings(toConfig({ ...SENTINEL, ...options })),
+                connections: [],
+                sentinels: [
+                    {
+                        status: 'answered',
+                        address: 'sentinel:26379',
+                        primary: 'redis:6379',
+                        epoch: 1,
+                        downAfterMs: 30_000,
+                    },
+                ],
+                primaries: [],
+                locking: { status: 'works', clockSkew: 0 },
+            });
+            return findings.find(({ check }) => check === 'failover')?.remedy;
+        }
+
+        for (const [situation, options, gracePeriod] of [
+            ['no grace period', {}, 0],
+            ['a short grace period', { 'options.ttl': 10_000, 'options.grace_period': 10_000 }, 48_000],
+            ['a long grace period', { 'options.grace_period': 150_000 }, 150_000],
+            ['the grace period of options.replicas', { 'options.replicas': 1 }, 48_000],
+        ] as const) {
+            test(`is accepted, and ends the warning, with ${situation}`, () => {
+                const [, names = '', value = ''] = /raise (\D+) (\d+)/.exec(remedyFor(options) ?? '') ?? [];
+                const changes = [...names.matchAll(/options\.\w+/g)].map(([name]) => [name, value] as const);
+                const fixed = { ...options, ...Object.fromEntries(changes) };
+                assert.isUndefined(remedyFor(fixed));
+                assert.strictEqual(readSettings(toConfig(fixed)).grace_period, gracePeriod);
+            });
+        }
     });
 
     suite('failover', () => {
@@ -71,11 +112,12 @@ suite('Doctor checks', () => {
             ['the primaries of a Cluster differ', { 'options.topology': 'cluster' }, [1, 2].map(withReplicas)],
             ["a Sentinel's primary has no replica", SENTINEL, [withReplicas(0)]],
         ] as const) {
-            test(`names the costs of options.replicas if ${situation}`, () => {
+            test(`says who needs options.replicas, and what it costs, if ${situation}`, () => {
                 const report = judge('failover', options, ...infos);
+                assert.match(report, CONDITION);
                 assert.match(
                     report,
-                    /grace period, which no TTL may exceed.*former primary, all locking stops.*since it last started/,
+                    /grace period, which no ttl or minHoldTime may exceed.*former primary, all locking stops.*since it last started/,
                 );
             });
         }
