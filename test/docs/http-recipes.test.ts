@@ -54,15 +54,15 @@ async function onFastify(scope: object, middleware: Middleware): Promise<Server>
     return app.server;
 }
 
-/** Starts the server, and returns a function that posts an item to order 42. */
-async function listen(server: Server): Promise<(sku?: number) => ClientRequest> {
+/** Starts the server, and returns a function that posts an item, by default to order 42. */
+async function listen(server: Server): Promise<(sku?: number, id?: string) => ClientRequest> {
     await once(server.listen(0, '127.0.0.1'), 'listening');
     afterTest(() => server.close().closeAllConnections());
     const { port } = server.address() as AddressInfo;
     const headers = { 'content-type': 'application/json' };
-    const options = { host: '127.0.0.1', port, path: '/orders/42/items', headers, method: 'POST', agent: false };
-    return (sku = 1) =>
-        httpRequest(options)
+    const options = { host: '127.0.0.1', port, headers, method: 'POST', agent: false };
+    return (sku = 1, id = '42') =>
+        httpRequest({ ...options, path: `/orders/${id}/items` })
             .on('error', () => undefined)
             .end(JSON.stringify({ sku }));
 }
@@ -79,7 +79,7 @@ for (const [framework, createApp] of [
     suite(`The recipe that locks an HTTP route, on ${framework}`, () => {
         let lock: RedisLock;
         let store: MemoryStore;
-        let post: (sku?: number) => ClientRequest;
+        let post: (sku?: number, id?: string) => ClientRequest;
         let savedOrder: { items: { sku: number }[] };
         /** Runs between the read of the order and its write. */
         let work: (signal: AbortSignal) => Promise<unknown>;
@@ -100,7 +100,7 @@ for (const [framework, createApp] of [
             [work, authenticate, responses, outcomes] = [yieldToEventLoop, yieldToEventLoop, [], []];
             savedOrder = { items: [] };
             const orders = {
-                async load(_id: string, { signal }: { signal: AbortSignal }): Promise<unknown> {
+                async load(_id: number, { signal }: { signal: AbortSignal }): Promise<unknown> {
                     const order = structuredClone(savedOrder);
                     await work(signal);
                     return order;
@@ -119,6 +119,15 @@ for (const [framework, createApp] of [
 
         test('sends the data that the callback returns', async () => {
             assert.deepEqual(await responseTo(post(7)), { status: 200, body: '{"items":[{"sku":7}]}' });
+        });
+
+        test('takes the same lock for another spelling of the id', async () => {
+            work = async () => assert.isTrue(await isLocked(lock, KEY));
+            assert.strictEqual((await responseTo(post(1, '042'))).status, 200);
+        });
+
+        test('answers an id that is no integer with 400', async () => {
+            assert.strictEqual((await responseTo(post(1, 'tea'))).status, 400);
         });
 
         test('keeps the updates of all concurrent requests', async () => {
