@@ -14,9 +14,9 @@ export type Cleanup = () => unknown;
  *
  * - Keep working until `lease.signal` aborts. If you run several loops, wait for all of them, even after one has
  *   thrown. A plain `Promise.all` does not wait: see "Run several loops" in docs/recipes.md.
- * - Start the work, and return a {@link Cleanup} function that stops it. A callback that throws must first stop what it
- *   has started, because it has returned no cleanup. If a step of the start can fail, catch its error, stop the work,
- *   and rethrow the error.
+ * - If the work cannot fail once it has started, start it, and return a {@link Cleanup} function that stops it. A
+ *   callback that throws must first stop what it has started, because it has returned no cleanup. If a step of the start
+ *   can fail, catch its error, stop the work, and rethrow the error.
  *
  * Await all work in the callback or in its cleanup. Work that is not awaited can outlast the term, and overlap with the
  * next leader.
@@ -83,8 +83,12 @@ export interface Election {
      * Ends the candidacy. A leader's `lease.signal` aborts, and the lock is released once the callback and its cleanup
      * have finished. Resolves after that, and never rejects.
      *
-     * To step down inside the callback, call `resign` without awaiting it, or each would wait for the other.
-     * `lease.release()` frees the lock at once, so the cleanup would run beside the next leader.
+     * A candidate that has resigned never campaigns again. To end only the current term, let the callback throw. So keep
+     * work that can fail later, such as a connection that listens for notifications, inside the callback, instead of
+     * returning a cleanup.
+     *
+     * If the callback itself must leave the election for good, call `resign` without awaiting it, or each would wait for
+     * the other. `lease.release()` frees the lock at once, so the cleanup would run beside the next leader.
      *
      * It is bound to its election, so it can be passed on, as in `process.on('SIGTERM', election.resign)`.
      */
