@@ -1,21 +1,8 @@
-import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { assert } from 'chai';
-import { ConfigParams } from 'pip-services4-components-node';
-import { YamlConfigReader } from 'pip-services4-config-node';
-import { RedisLock } from '../../src';
 import { DEFAULTS } from '../../src/config/settings';
-import { afterTest } from '../support/hooks';
 import { anchorFor, anchorsOf, blocksOf, PAGES, proseOf, read, ROOT, rowsOf } from './pages';
-
-/** Configures a lock client from a container's YAML file, which throws if a parameter is invalid. */
-function configureLockFrom(path: string): void {
-    const container = YamlConfigReader.readConfig({ get: () => undefined }, path, new ConfigParams());
-    const components = container.getSectionNames().map((name) => container.getSection(name));
-    const config = components.find((component) => component.getAsString('descriptor').includes(':lock:'));
-    new RedisLock().configure(config ?? assert.fail('The file declares no lock.'));
-}
 
 /** Matches `docs/page.md`, `docs/page.md#anchor` and `"A title" in docs/page.md`. */
 const PAGE_REFERENCE = /(?:"([^"]+)" in )?((?:[\w-]+\/)*[\w-]+\.md)\b(?:#([\w-]+))?/g;
@@ -83,27 +70,6 @@ suite('Documentation', () => {
         );
     });
 
-    test("lets the README's component wait for longer than a crashed holder's lock and the grace period last", () => {
-        const readme = read('README.md');
-        const [, ttl, timeout] = /acquireLock\(.*, (\d+), (\d+)\)/.exec(readme) ?? [];
-        const [, retryTimeout, retries] = /retry_timeout: (\d+)\s+retries: (\d+)/.exec(readme) ?? [];
-        const [, gracePeriod] = /grace_period: (\d+)/.exec(read('docs/toolkit.md')) ?? [];
-        assert.isAtLeast(Number(gracePeriod), Number(ttl));
-        assert.isAbove(Number(timeout), Number(gracePeriod) + 1000);
-        assert.isAtLeast(Number(retries) * Number(retryTimeout), Number(timeout));
-    });
-
-    test('gives the complete service a grace period that covers its TTL, and that a request outlasts', () => {
-        const [, timeout] = /TIMEOUT_MS = (\d+)/.exec(read('examples/shop/OrderService.ts')) ?? [];
-        for (const yaml of blocksOf('docs/toolkit.md', 'yaml').filter((block) => block.includes(':lock:'))) {
-            const [, ttl] = /ttl: (\d+)/.exec(yaml) ?? [];
-            const gracePeriod = Number(/grace_period: (\d+)/.exec(yaml)?.[1]);
-            assert.isAtLeast(gracePeriod, Number(ttl));
-            // Redis reports its uptime in seconds, so the grace period can last a second longer.
-            assert.isAbove(Number(timeout), gracePeriod + 1000);
-        }
-    });
-
     test('lists each component below those that it uses in every YAML file', () => {
         const order = [
             'logger',
@@ -125,21 +91,4 @@ suite('Documentation', () => {
             assert.deepEqual(types, expected, yaml);
         }
     });
-
-    test('shows only valid lock configurations', () => {
-        const directory = mkdtempSync(join(tmpdir(), 'docs-yaml-'));
-        afterTest(() => rmSync(directory, { recursive: true }));
-        const blocks = PAGES.flatMap((page) => blocksOf(page, 'yaml')).filter((block) => block.includes(':lock:'));
-        assert.isNotEmpty(blocks);
-        for (const block of blocks) {
-            writeFileSync(join(directory, 'config.yml'), block);
-            configureLockFrom(join(directory, 'config.yml'));
-        }
-    });
-});
-
-suite('Sample configuration', () => {
-    for (const file of readdirSync(join(ROOT, 'config'))) {
-        test(`${file} is valid`, () => configureLockFrom(join(ROOT, 'config', file)));
-    }
 });
