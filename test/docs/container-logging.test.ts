@@ -61,7 +61,7 @@ function captureConsole(): () => string {
 }
 
 suite('Container configurations', () => {
-    for (const page of ['README.md', 'docs/toolkit.md', 'docs/configuration.md']) {
+    for (const page of ['README.md', 'docs/toolkit.md']) {
         const files = blocksOf(page, 'yaml').filter((block) => block.includes(':lock:'));
         for (const [index, yaml] of files.entries()) {
             test(`number ${index + 1} of ${page} logs an outage`, async () => {

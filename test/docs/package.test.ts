@@ -1,6 +1,7 @@
 /** Installs the packed package, and compiles and runs the documentation's code blocks against it. */
-import { execFileSync } from 'node:child_process';
-import { cpSync, existsSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { assert } from 'chai';
@@ -21,30 +22,6 @@ const IMPORT = /^import .*\n/gm;
 
 const BLOCKS = PAGES.flatMap((page) => blocksOf(page, 'ts'));
 const SNIPPETS = BLOCKS.filter((block) => !FILE_HEADER.test(block));
-
-/** Runs the README's component in a container, with the factories that the README and the page on unit tests name. */
-const RUN_BILLING = `
-import { ConfigParams, Context, Descriptor, Factory } from 'pip-services4-components-node';
-import { Container } from 'pip-services4-container-node';
-import { DefaultRedisLockFactory } from 'pip-services4-redis-lock-node';
-import { Billing } from './Billing.js';
-import { memoryLockFactory } from './memoryLockFactory.js';
-
-const [config = '', password] = process.argv.slice(2);
-const context = Context.fromTraceId('docs');
-const billing = new Billing();
-const factory = new Factory();
-factory.register(new Descriptor('shop', 'billing', '*', '*', '1.0'), () => billing);
-
-const container = new Container('shop');
-container.addFactory(factory);
-container.addFactory(new DefaultRedisLockFactory());
-container.addFactory(memoryLockFactory);
-container.readConfigFromFile(context, config, ConfigParams.fromTuples('REDIS_PASS', password));
-void container.open(context).then(() => billing.charge(context)).then(() => container.close(context));
-`;
-
-const BILLING_ENTRY = '- descriptor: "shop:billing:default:default:1.0"';
 
 /** Sends SIGTERM to an HTTP server that is streaming a response that never ends. */
 const RUN_HTTP_SERVER = `
@@ -202,10 +179,10 @@ suite('Packed package', function () {
         const write = (name: string, [text = '']: readonly string[]): void =>
             project.write(name, text.replaceAll('localhost', server.host).replaceAll('6379', String(server.port)));
 
-        const config = `${blocksOf('README.md', 'yaml').join()}${BILLING_ENTRY}`;
-        write('config/config.yml', [config]);
-        write('config/memory.yml', [config.replace(':lock:redis:', ':lock:memory:')]);
-        write('introduction.mjs', blocksOf('README.md', 'js'));
+        for (const block of [...blocksOf('README.md', 'js'), ...blocksOf('README.md', 'yaml')]) {
+            const [, name = assert.fail(block)] = /^(?:\/\/|#) (\S+)\n/.exec(block) ?? [];
+            project.write(name, block);
+        }
         // The shop has its own tests. Here, it only has to compile with each toolchain.
         for (const path of project.tarball.files.map((file) => file.path)) {
             if (/^examples\/shop\/.*\.ts$/.test(path)) project.write(basename(path), read(path));
@@ -218,7 +195,6 @@ suite('Packed package', function () {
         }
         for (const [index, snippet] of SNIPPETS.entries()) write(`snippet${index}.ts`, [snippetToModule(snippet)]);
         project.write('fixtures.ts', read('test/docs/fixtures.ts'));
-        project.write('runBilling.ts', RUN_BILLING);
         project.write('runSnippets.ts', RUN_SNIPPETS);
         project.write('runHttpServer.ts', RUN_HTTP_SERVER);
         project.write('keepAliveLoad.ts', read('test/docs/keepAliveLoad.ts'));
@@ -282,13 +258,49 @@ suite('Packed package', function () {
         }
     });
 
-    test("runs the README's first example, without loading an optional peer dependency", () => {
-        project.write('reportOptional.cjs', REPORT_OPTIONAL_MODULES);
-        assert.match(
-            project.node('--require', './reportOptional.cjs', 'introduction.mjs'),
-            /^Connected to Redis .+\nHolding order:42 with fencing token \d+\nClosed the connection to Redis\n$/,
-        );
-    });
+    /** Runs a program that names `localhost:6379`, and returns its output. A container gets Ctrl-C once it has started. */
+    async function runProgram(redis: RedisServer, password: string | undefined, args: string[]): Promise<string> {
+        const env = { ...process.env, TEST_REDIS_PORT: String(redis.port), REDIS_PASS: password };
+        const preload = ['--require', require.resolve('./redirectDefaultPort')];
+        const child = spawn(process.execPath, [...preload, ...args], { cwd: project.path('.'), env });
+        afterTest(() => child.kill('SIGKILL'));
+        let output = '';
+        for (const stream of [child.stdout, child.stderr]) {
+            stream.on('data', (chunk: Buffer) => {
+                output += chunk.toString();
+                if (!child.killed && /Container \S+ started/.test(output)) child.kill('SIGINT');
+            });
+        }
+        assert.deepEqual(await once(child, 'close'), [0, null], output);
+        return output;
+    }
+
+    for (const password of [undefined, 's3"cr&t']) {
+        suite(`the README's programs, ${password ? 'with' : 'without'} a password`, () => {
+            let redis: RedisServer;
+
+            setup(async () => {
+                redis = await RedisServer.start();
+                await redis.client.config('SET', 'requirepass', password ?? '');
+            });
+
+            test('the quick start runs as printed, without loading an optional peer dependency', async () => {
+                project.write('reportOptional.cjs', REPORT_OPTIONAL_MODULES);
+                assert.match(
+                    await runProgram(redis, password, ['--require', './reportOptional.cjs', 'example.mjs']),
+                    /^Connected to Redis .+\nHolding order:42 with fencing token \d+\nClosed the connection to Redis\n$/,
+                );
+            });
+
+            test('the container runs as printed, warns of nothing, and frees its key', async () => {
+                const output = await runProgram(redis, password, ['main.mjs', '--config', 'config.yml']);
+                assert.include(output, 'Charging order 42\n');
+                assert.notMatch(output, /WARN|ERROR|RedisLockWarning/);
+                assert.isAbove(await redis.scriptCalls(), 0);
+                assert.deepEqual(await redis.client.keys('*'), []);
+            });
+        });
+    }
 
     const TOOLCHAINS = [
         { title: 'with TypeScript 5.4 as CommonJS', compiler: 'typescript5', type: 'commonjs' },
@@ -304,20 +316,23 @@ suite('Packed package', function () {
                 assert.include(project.node('out/runSnippets.js'), 'All snippets have run.');
             });
 
-            test("the README's component locks through discovery and the credential store, and frees its key", async () => {
-                await server.client.config('SET', 'requirepass', 'secret');
-                afterTest(() => server.client.config('SET', 'requirepass', ''));
-                const callsBefore = await server.scriptCalls();
-                const output = project.node('out/runBilling.js', 'config/config.yml', 'secret');
-                assert.include(output, 'Charging order 42\n');
-                assert.notInclude(output, 'WARN');
-                assert.isAbove(await server.scriptCalls(), callsBefore);
-                assert.deepEqual(await server.client.keys('*'), []);
-            });
-
             test("runs the README's component without Redis, with the factory of the page on unit tests", async () => {
                 const callsBefore = await server.scriptCalls();
-                assert.include(project.node('out/runBilling.js', 'config/memory.yml'), 'Charging order 42\n');
+                const edit = (name: string, text: string, replacement: string): void =>
+                    project.write(
+                        `memory-${name}`,
+                        readFileSync(project.path(name), 'utf8').replace(text, replacement),
+                    );
+                const addFactory =
+                    "container.addFactory((await import('./out/memoryLockFactory.js')).memoryLockFactory);";
+                edit('main.mjs', 'container.run', `${addFactory} container.run`);
+                edit('config.yml', ':lock:redis:', ':lock:memory:');
+                const output = await runProgram(server, undefined, [
+                    'memory-main.mjs',
+                    '--config',
+                    'memory-config.yml',
+                ]);
+                assert.include(output, 'Charging order 42\n');
                 assert.strictEqual(await server.scriptCalls(), callsBefore);
             });
 
