@@ -1,7 +1,7 @@
 import { NEW_TICKET, POLL_INTERVAL_MS } from '../../src/store/LockStore';
 import { SWEEP_INTERVAL_MS } from '../../src/store/redis/scripts';
 import { PRIORITY_TICKET } from '../../src/store/redlock/RedlockStore';
-import { isSuccess, refusalOf } from './postconditions';
+import { contentionOf, isSuccess } from './postconditions';
 import { createIdentity, OWNER, type Request } from './requests';
 import { describeMix, type Feature, type Mix } from './scenarios';
 import { GRACE_PERIOD_MS, type Outcome, type Server } from './Server';
@@ -158,7 +158,7 @@ export class Model {
         const world = beforeRequeueing(origin, caller, ticket);
         const outcome = this.#run(world, this.#acquireRequest(world, caller, ticket, 'latest'));
         const unanswered = becomes(caller, ticket === undefined ? 'trying' : 'waiting', { ticket });
-        const [status, newTicket, , expiresIn = 0] = refusalOf(outcome.reply) ?? [];
+        const [status, newTicket, , expiresIn = 0] = contentionOf(outcome.reply) ?? [];
         let answered = unanswered;
         if (isSuccess(outcome.reply)) answered = becomes(caller, 'holding', { ticket, validFor: caller.ttl });
         else if (status === 'full') answered = becomes(caller, 'left');

@@ -154,7 +154,7 @@ export const POSTCONDITIONS = {
         const { before, after, reply, request } = run;
         const { holderId } = request;
         if (isSuccess(reply)) return true;
-        if (refusalOf(reply) === undefined) return before.isInGracePeriod && after === before;
+        if (contentionOf(reply) === undefined) return before.isInGracePeriod && after === before;
         if (before.holders.has(holderId)) return false;
         const [first = holderId] = after.waiters;
         return !isGrantable(after, holderId) || (isAhead(run, first, holderId) && !isKnownDead(after, first));
@@ -163,7 +163,7 @@ export const POSTCONDITIONS = {
     'ACQUIRE queues a refused waiter under its ticket, and no other refused caller': of('ACQUIRE', (run) => {
         const { before, after, request } = run;
         const { holderId } = request;
-        const [status, ticket, position] = refusalOf(run.reply) ?? [];
+        const [status, ticket, position] = contentionOf(run.reply) ?? [];
         if (status === undefined) return true;
         if (status === 'full' || request.ticket === undefined) {
             return after.queueScore(holderId) === 0 || after === before;
@@ -179,21 +179,21 @@ export const POSTCONDITIONS = {
 
     'ACQUIRE turns away exactly the callers that would join behind maxWaiters': of('ACQUIRE', (run) => {
         const { holderId, maxWaiters = Infinity } = run.request;
-        const [status] = refusalOf(run.reply) ?? [];
+        const [status] = contentionOf(run.reply) ?? [];
         const waitersAhead = run.after.waiters.filter((waiter) => isAhead(run, waiter, holderId)).length;
         const isFull = run.before.queueScore(holderId) === 0 && waitersAhead >= maxWaiters;
         return status === undefined || isFull === (status === 'full');
     }),
 
     'ACQUIRE tells a refused caller to return no later than the lock expires for it': of('ACQUIRE', (run) => {
-        const [, , , expiresIn = -1] = refusalOf(run.reply) ?? [];
+        const [, , , expiresIn = -1] = contentionOf(run.reply) ?? [];
         const timeUntilFree = run.after.timeUntilFree(identityOf(run.request.holderId));
         return timeUntilFree < 0 || expiresIn <= timeUntilFree;
     }),
 
     'ACQUIRE lets the first waiter for an exclusive lock stand by': of('ACQUIRE', ({ after, reply, request }) => {
         const { holderId, nonce, ttl } = request;
-        const [status, , position, , value] = refusalOf(reply) ?? [];
+        const [status, , position, , value] = contentionOf(reply) ?? [];
         if (status !== 'contended' || nonce === undefined || position !== 0) return true;
         if (value === SHARED_VALUE || identityOf(holderId).permits > 1) return true;
         return after.standby?.holderId === holderId && after.standby.nonce === nonce && after.standby.ttl === ttl;
@@ -201,7 +201,7 @@ export const POSTCONDITIONS = {
 
     'a poll sweeps the queue when that is due': of('ACQUIRE', (run) => {
         const { before, after } = run;
-        if (!isSweepDue(run) || refusalOf(run.reply) === undefined || run.request.ticket === undefined) return true;
+        if (!isSweepDue(run) || contentionOf(run.reply) === undefined || run.request.ticket === undefined) return true;
         return otherWaiters(run).every((waiter) =>
             isSilent(before, waiter)
                 ? !after.names(waiter)
@@ -211,7 +211,8 @@ export const POSTCONDITIONS = {
 
     'a refused poll and a release leave no lock idle that the first waiter could have': (run) => {
         const { after, reply, request } = run;
-        const isPoll = request.script === 'ACQUIRE' && request.ticket !== undefined && refusalOf(reply) !== undefined;
+        const isPoll =
+            request.script === 'ACQUIRE' && request.ticket !== undefined && contentionOf(reply) !== undefined;
         const [first] = after.waiters;
         if (first === undefined || after.isInGracePeriod || !(isPoll || request.script === 'RELEASE')) return true;
         return !isGrantable(after, first);
@@ -307,7 +308,7 @@ export function isSuccess(reply: Reply): boolean {
 }
 
 /** Undefined unless the reply says that the lock is contended. */
-export function refusalOf(reply: Reply): ContendedReply | undefined {
+export function contentionOf(reply: Reply): ContendedReply | undefined {
     return Array.isArray(reply) && reply[0] !== 'grace' ? (reply as ContendedReply) : undefined;
 }
 

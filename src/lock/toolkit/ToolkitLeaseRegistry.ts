@@ -39,7 +39,7 @@ interface Entry<Held> {
      */
     isBypassed: boolean;
     /** What this caller has in common with another call that failed to get the key while this lease was held. */
-    sharedWithRefusedCall?: 'context' | 'trace-id';
+    sharedWithFailedCall?: 'context' | 'trace-id';
 }
 
 /** The lease that a release refers to. It may have expired. */
@@ -89,7 +89,7 @@ export class ToolkitLeaseRegistry<Held extends Lease = Lease> {
     /** The leases on each key, oldest first. */
     readonly #entriesByKey = new Map<string, Entry<Held>[]>();
     #entryCount = 0;
-    readonly #refusedContexts = new WeakSet();
+    readonly #failedContexts = new WeakSet();
     readonly #requestedKeys = new WeakMap<object, Set<string>>();
     /**
      * The position of the eviction in `#entriesByKey`, kept from one call to the next. Starting at the beginning each
@@ -126,7 +126,7 @@ export class ToolkitLeaseRegistry<Held extends Lease = Lease> {
             return lease !== null;
         } finally {
             if (lease !== null) this.add(context, key, lease);
-            else this.#recordRefusal(context, key);
+            else this.#recordFailedCall(context, key);
         }
     }
 
@@ -161,7 +161,7 @@ export class ToolkitLeaseRegistry<Held extends Lease = Lease> {
         const removed = ownEntries.splice(0, writtenOff + 1);
         this.#retain(key, entries, (entry) => !removed.includes(entry));
         const { lease } = match;
-        if (lease.isHeld()) return { lease, isContextShared: mayComeFromRefusedCall(context, match) };
+        if (lease.isHeld()) return { lease, isContextShared: mayComeFromFailedCall(context, match) };
         for (const newerEntry of ownEntries) newerEntry.isBypassed ||= newerEntry.lease.isHeld();
         // The release is late. Assume that callers share the context if it is absent, or if it has a further lease.
         return { lease, isContextShared: !context || ownEntries.length > 0 };
@@ -173,7 +173,7 @@ export class ToolkitLeaseRegistry<Held extends Lease = Lease> {
      * get a lock, because its `finally` block is expected to release a lock that it never had.
      */
     isCallerMismatch(context: LockContext, key: string): boolean {
-        if (isContextObject(context) && this.#refusedContexts.has(context)) return false;
+        if (isContextObject(context) && this.#failedContexts.has(context)) return false;
         return this.#entriesByKey.get(key)?.some(({ lease }) => lease.isHeld()) ?? false;
     }
 
@@ -181,14 +181,14 @@ export class ToolkitLeaseRegistry<Held extends Lease = Lease> {
         return [...this.#entriesByKey.values()].flat().flatMap(({ lease }) => (lease.isHeld() ? [lease] : []));
     }
 
-    #recordRefusal(context: LockContext, key: string): void {
-        if (isContextObject(context)) this.#refusedContexts.add(context);
+    #recordFailedCall(context: LockContext, key: string): void {
+        if (isContextObject(context)) this.#failedContexts.add(context);
         const holder = this.#entriesByKey.get(key)?.at(-1);
         if (!holder?.lease.isHeld()) return;
         const traceId = traceIdOf(context);
         const sharesTraceId = traceId !== undefined && traceId === traceIdOf(holder.caller);
-        if (holder.caller === (context || null)) holder.sharedWithRefusedCall = 'context';
-        else if (sharesTraceId) holder.sharedWithRefusedCall ??= 'trace-id';
+        if (holder.caller === (context || null)) holder.sharedWithFailedCall = 'context';
+        else if (sharesTraceId) holder.sharedWithFailedCall ??= 'trace-id';
     }
 
     #entriesOf(context: LockContext, key: string, entries: readonly Entry<Held>[]): Entry<Held>[] {
@@ -196,7 +196,7 @@ export class ToolkitLeaseRegistry<Held extends Lease = Lease> {
         if (exactMatches.length > 0 || !isContextObject(context)) return exactMatches;
         const keys = this.#requestedKeys.get(context);
         const mayHaveRequested = keys !== undefined && (keys.has(key) || keys.size > MAX_KEYS_PER_CONTEXT);
-        if (mayHaveRequested || this.#refusedContexts.has(context)) return [];
+        if (mayHaveRequested || this.#failedContexts.has(context)) return [];
         const traceId = traceIdOf(context);
         return traceId === undefined ? [] : entries.filter(({ caller }) => traceIdOf(caller) === traceId);
     }
@@ -245,7 +245,7 @@ export class ToolkitLeaseRegistry<Held extends Lease = Lease> {
  * Such a release cannot be refused. The toolkit's tests of a lock acquire a key, fail to acquire it again, and release
  * it, all under one context, and then expect the key to be free.
  */
-function mayComeFromRefusedCall(context: LockContext, { caller, sharedWithRefusedCall }: Entry<Lease>): boolean {
-    // If the refused call had only the same trace id, a release with the holder's own context comes from the holder.
-    return sharedWithRefusedCall === 'context' || (sharedWithRefusedCall === 'trace-id' && context !== caller);
+function mayComeFromFailedCall(context: LockContext, { caller, sharedWithFailedCall }: Entry<Lease>): boolean {
+    // If the failed call had only the same trace id, a release with the holder's own context comes from the holder.
+    return sharedWithFailedCall === 'context' || (sharedWithFailedCall === 'trace-id' && context !== caller);
 }

@@ -25,10 +25,10 @@ interface PendingRequest {
     /** The sequence number that the next release will get. Releases with a lower number began before this request. */
     readonly sequence: number;
     /**
-     * The releases of this key that were undelivered when the request began, up to `RETRY_BATCH_SIZE`. Redis may refuse
-     * the request because one of these releases has not arrived yet.
+     * The releases of this key that were undelivered when the request began, up to `RETRY_BATCH_SIZE`. The reply may be
+     * stale because one of these releases has not arrived yet.
      *
-     * The list is made when the request begins. By the time that the refusal is read, a retry may have delivered the
+     * The list is made when the request begins. By the time that the reply is read, a retry may have delivered the
      * release and removed it from the queue.
      */
     readonly earlierReleases: readonly PendingRelease[];
@@ -69,7 +69,7 @@ interface DeliveredRelease {
  * an operation that fails or is resent can be overtaken by a later one. That matters in two cases:
  *
  * - **A request overtakes a release.** For example, a release waits for its retry, and a new request for the same key
- *   is refused because the old lock still exists. The store then calls `deliverBefore`, and sends the request again.
+ *   is contended, as the old lock still exists. The store then calls `deliverBefore`, and sends the request again.
  * - **A release overtakes a request of the same holder.** For example, an acquire is resent after its rollback has run,
  *   and creates a lock that nobody uses. So the queue sends the release again once that request has settled.
  *
@@ -150,8 +150,8 @@ export class ReleaseQueue {
     }
 
     /**
-     * Whether a request may have reached Redis before an earlier release of the same key did. Redis may then have
-     * refused the request because of a lock that this client has already released.
+     * Whether a request may have reached Redis before an earlier release of the same key did. The reply may then be
+     * stale, because it is based on a lock that this client has already released.
      *
      * @param blocker the holder that has the lock according to Redis, or undefined if the reply names no holder
      */

@@ -21,8 +21,8 @@ export function countVotes(votes: Votes<unknown, unknown>, kind: Vote<unknown>['
 /**
  * Whether a majority has given the same kind of vote, or all nodes have voted.
  *
- * "No" votes and errors are not added up. For example, one of three nodes refuses a renewal and another fails. The
- * renewal cannot succeed any more, but the third vote still tells whether the lock is definitely lost.
+ * "No" votes and errors are not added up. For example, one of three nodes votes against a renewal and another fails.
+ * The renewal cannot succeed any more, but the third vote still tells whether the lock is definitely lost.
  */
 export function isDecided(votes: Votes<unknown, unknown>, nodeCount: number): boolean {
     return votes.size === nodeCount || VOTE_KINDS.some((kind) => countVotes(votes, kind) >= quorumOf(nodeCount));

@@ -19,7 +19,7 @@ const TTL_MS = 9000;
 /** The token in the handoff message, and the token in the reply to any later request. */
 const [HANDOFF_TOKEN, POLL_TOKEN] = [1, 2];
 
-const REFUSAL = ['contended', 7, 0, HOUR, 'another holder'];
+const CONTENDED = ['contended', 7, 0, HOUR, 'another holder'];
 
 /** A waiter's first poll for the key `busy`, which the test answers. */
 interface Poll {
@@ -68,7 +68,7 @@ suite('A waiter that is sent a handoff with the nonce of its poll', () => {
         if (script !== ACQUIRE) return 1;
         if (key !== 'busy' || firstPoll !== undefined) return POLL_TOKEN;
         const [holderId = '', , ticket, nonce = ''] = args;
-        return ticket === undefined ? REFUSAL : new Promise((reply) => (firstPoll = { holderId, nonce, reply }));
+        return ticket === undefined ? CONTENDED : new Promise((reply) => (firstPoll = { holderId, nonce, reply }));
     }
 
     /** Starts a call, and returns when its poll is in flight. */
@@ -77,7 +77,7 @@ suite('A waiter that is sent a handoff with the nonce of its poll', () => {
         await waitFor(() => firstPoll);
     }
 
-    async function answerPoll(reply: unknown = REFUSAL): Promise<void> {
+    async function answerPoll(reply: unknown = CONTENDED): Promise<void> {
         firstPoll?.reply(reply);
         await nextIteration();
     }

@@ -59,13 +59,13 @@ export type ContendedReply = [
  * - The caller is no longer in the queue.
  * - The caller holds the lock for the TTL. If it already had a lease with more time left, it keeps that time.
  *
- * Postconditions if the caller is refused:
+ * Postconditions if the caller does not get the lock:
  *
  * - Either another holder is in the way, or a waiter is ahead of the caller.
  * - If the expiry of a lease will make room for this caller, `expiresIn` is at most the time until that expiry.
  * - The caller is queued under its ticket, unless it passed no ticket or would have joined behind too many waiters.
  *
- * Further postconditions if the refused caller passed a ticket:
+ * Further postconditions if that caller passed a ticket:
  *
  * - The queue has been swept, if a sweep was due.
  * - The lock has no room for the waiter that is now first in the queue. If there was room for a waiter, the script has
