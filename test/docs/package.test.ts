@@ -1,7 +1,7 @@
 /** Installs the packed package, and compiles and runs the documentation's code blocks against it. */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { assert } from 'chai';
@@ -244,14 +244,33 @@ suite('Packed package', function () {
         assert.includeMembers(paths, imports);
     });
 
-    // It is the only script that npm runs when it installs from a git address.
-    test('is built from a fresh checkout by the prepare script', () => {
+    function createCheckout(): string {
         const checkout = mkdtempSync(join(tmpdir(), 'docs-checkout-'));
         afterTest(() => rmSync(checkout, { recursive: true }));
         for (const name of ['package.json', 'tsconfig.json', 'tsconfig.package.json', 'src']) {
             cpSync(join(ROOT, name), join(checkout, name), { recursive: true });
         }
         symlinkSync(join(ROOT, 'node_modules'), join(checkout, 'node_modules'));
+        return checkout;
+    }
+
+    test('is packed from src alone, without the files of an earlier build', () => {
+        const checkout = createCheckout();
+        for (const name of ['bench', 'obj/src']) mkdirSync(join(checkout, name), { recursive: true });
+        writeFileSync(join(checkout, 'bench/broken.ts'), 'export const count: number = "";');
+        for (const name of ['index.js', 'stale.js']) writeFileSync(join(checkout, 'obj/src', name), '');
+        const report = execFileSync('npm', ['pack', '--dry-run', '--json'], {
+            cwd: checkout,
+            encoding: 'utf8',
+            stdio: 'pipe',
+        });
+        assert.include(report, 'obj/src/index.d.ts');
+        assert.notInclude(report, 'stale.js');
+    });
+
+    // It is the only script that npm runs when it installs from a git address.
+    test('is built from a fresh checkout by the prepare script', () => {
+        const checkout = createCheckout();
         execFileSync('npm', ['run', 'prepare'], { cwd: checkout });
         for (const name of ['index.js', 'index.d.ts', 'bin/redis-lock.js']) {
             assert.isTrue(existsSync(join(checkout, 'obj/src', name)), name);
