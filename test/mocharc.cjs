@@ -35,5 +35,6 @@ const files = readdirSync('obj/test', { recursive: true })
     .sort((a, b) => positionOf(a) - positionOf(b) || a.localeCompare(b));
 
 module.exports = {
+    require: './obj/test/support/providePrograms.js',
     spec: files.map((file) => `obj/test/${file}`),
 };
