@@ -3,8 +3,6 @@ import type { Deployment } from './deployments';
 import type { Scenario } from './scenarios';
 import type { Clients } from './workloads';
 
-const WARM_UP_MS = 300;
-
 /** The measurements of one adapter: for each column, one figure per round. */
 export interface Series {
     readonly name: string;
@@ -28,7 +26,7 @@ export async function measure(scenario: Scenario, deployment: Deployment): Promi
     );
     for (const workload of scenario.skipsWarmUp ? [] : scenario.workloads) {
         for (const participant of participants) {
-            await workload(participant, WARM_UP_MS, deployment);
+            await workload(participant, scenario.roundMs, deployment);
         }
     }
     for (let round = 0; round < scenario.rounds; round++) {

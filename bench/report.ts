@@ -24,7 +24,7 @@ export function renderReport(sections: readonly string[], { versions, areCpusKep
 
 ![${CHART_TITLE}](benchmarks.svg)
 
-This page compares this lock with other Redis locks for Node.js. \`npm run bench\` generates the page, in about five \
+This page compares this lock with other Redis locks for Node.js. \`npm run bench\` generates the page, in about twelve \
 minutes. The absolute figures depend on the machine, so run the benchmark on yours before you \
 [plan capacity](operations.md#capacity).
 
@@ -77,8 +77,8 @@ compete for a key are spread over four clients, and each client has its own conn
 - "On loopback" means that the clients connect directly to a local server. The simulated network is a local TCP proxy \
 that delays the traffic in both directions.
 - After a warm-up, every round measures each row of a table in turn, and the next round reverses the order. A disturbance \
-on the machine therefore affects all rows alike. Rounds with contention are longer and fewer, because each must \
-last long enough to serve the whole queue.
+on the machine therefore affects all rows alike. Each measurement lasts at least 1 s, so that it shows a steady \
+state rather than how quickly a lock gets up to speed.
 - Another machine, or another run on a shared host, can differ by more than the range in parentheses.
 - Under contention, a round begins once all callers are running. When it ends, the callers make no new requests, but \
 those that are still waiting are served, and their waits count. So a wait as long as the round means that a caller got \

@@ -39,7 +39,7 @@ export interface Scenario {
     readonly workloads: readonly Workload[];
     /** Odd, so that the median is a measured value. */
     readonly rounds: number;
-    /** As short as the workload allows, so that the figures of one round see the machine in the same state. */
+    /** At least 1 s. A shorter round measures how quickly a lock gets up to speed, and not its steady state. */
     readonly roundMs: number;
     /** For a workload that warms up within each round. */
     readonly skipsWarmUp?: boolean;
@@ -113,22 +113,21 @@ grant.`,
         ratios: [{ of: thisLock, to: OTHER_LOCKS }],
         workloads: [contended(4, 5, (client) => client.acquire('few'))],
         rounds: 7,
-        roundMs: 300,
+        roundMs: 1000,
     },
     hotKey: {
         title: 'Hot key with an empty critical section',
         description: `50 callers on loopback compete for one key. Each caller releases the lock as soon as it has it, and \
 requests it again. This lock passes the key to the next waiter every time. A polling lock lets the previous holder take \
 the key straight back, which is quicker but leaves the other callers waiting. A caller counts as served if it gets the \
-lock at least once in a round. The rounds are short, and a polling lock would serve more callers in a longer one.`,
+lock at least once in a round. A polling lock can serve more callers in a longer round.`,
         legend: 'Higher is better in both columns.',
         deployment: 'loopback',
         adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
         ratios: [{ of: thisLock, to: withBothSettings(OTHER_LOCKS) }],
         workloads: [hotKey(50)],
         rounds: 3,
-        // In a much shorter round, even a lock that polls fairly could not serve every caller.
-        roundMs: 700,
+        roundMs: 1000,
     },
     overload: {
         title: 'Overload',
@@ -172,7 +171,7 @@ redis-semaphore cannot lock several keys in one call, so the benchmark locks the
         ratios: [{ of: thisLock, to: LIBRARIES }],
         workloads: [contended(50, 5, (client) => client.acquireAll(randomKeyPair(20)))],
         rounds: 7,
-        roundMs: 500,
+        roundMs: 1000,
     },
     starvation: {
         title: 'A 10-key caller among single-key callers',
@@ -198,7 +197,7 @@ The acquisition and the release each need a round trip, so the ideal is 2.`,
         ratios: [{ of: thisLock, to: [redlock] }],
         workloads: [2, 100].map(uncontendedMultiKey),
         rounds: 5,
-        roundMs: 100,
+        roundMs: 1000,
     },
     oneCaller: {
         title: 'One caller across a network',
@@ -212,8 +211,8 @@ one to release it. The longer a round trip takes, the less their own work matter
             { of: thisLock, to: [bareLock] },
         ],
         workloads: [uncontended(1)],
-        rounds: 11,
-        roundMs: 200,
+        rounds: 7,
+        roundMs: 1000,
     },
     uncontended: {
         title: 'Uncontended locks',
@@ -228,8 +227,8 @@ auto-pipelining does.`,
         adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
         ratios: UNCONTENDED_RATIOS,
         workloads: [1, 100].map(uncontended),
-        rounds: 21,
-        roundMs: 80,
+        rounds: 7,
+        roundMs: 1000,
     },
     cluster: {
         title: 'Uncontended locks in a Cluster',
@@ -239,8 +238,8 @@ spread over all three. This lock combines its requests into fewer socket writes 
         adapters: [thisLock, ...withBothSettings(OTHER_LOCKS)],
         ratios: UNCONTENDED_RATIOS,
         workloads: [1, 100].map(uncontended),
-        rounds: 15,
-        roundMs: 80,
+        rounds: 7,
+        roundMs: 1000,
     },
     semaphore: {
         title: 'A contended semaphore',
@@ -253,7 +252,7 @@ whichever caller polls next.`,
         ratios: [{ of: thisLock, to: [redisSemaphore] }],
         workloads: [contended(48, 5, (client) => client.acquirePermits('permits', 5, 1))],
         rounds: 7,
-        roundMs: 500,
+        roundMs: 1000,
     },
     weights: {
         title: 'A semaphore with weights',
@@ -268,7 +267,7 @@ once in a round. Higher is better in both columns.`,
         ratios: [{ of: thisLock, to: [redisSemaphore] }],
         workloads: [weighted(16, [1, 2, 12], 8, 20)],
         rounds: 5,
-        roundMs: 700,
+        roundMs: 1000,
     },
     freePermits: {
         title: 'Free permits',
@@ -279,8 +278,8 @@ the wait queue, issues a fencing token, and maintains the key that keeps exclusi
         adapters: [thisLock, ...withBothSettings([redisSemaphore])],
         ratios: [{ of: thisLock, to: withBothSettings([redisSemaphore]), label: redisSemaphore.name }],
         workloads: [1, 100].map(freePermits),
-        rounds: 21,
-        roundMs: 80,
+        rounds: 7,
+        roundMs: 1000,
     },
     failover: {
         title: 'Failover options',
@@ -299,8 +298,8 @@ each acquisition takes longer by the round trip between your primary and its rep
             { of: withReplica, to: [defaultOptions] },
         ],
         workloads: [1, 100].map(uncontended),
-        rounds: 11,
-        roundMs: 80,
+        rounds: 7,
+        roundMs: 1000,
     },
     redlock: {
         title: 'Redlock',
@@ -314,8 +313,8 @@ sure that the next holder gets a higher [fencing token](design.md#fencing-tokens
         adapters: [thisLock, ...withBothSettings([redlock])],
         ratios: [{ of: thisLock, to: withBothSettings([redlock]) }],
         workloads: [1, 100].map(uncontended),
-        rounds: 11,
-        roundMs: 80,
+        rounds: 7,
+        roundMs: 1000,
     },
 } satisfies Record<string, Scenario>;
 
