@@ -8,6 +8,7 @@ import { estimate, estimateRatio, formatNumber } from './statistics';
 import { isCost } from './workloads';
 
 interface Environment {
+    readonly commit: string;
     /** The version of each piece of measured software, by name. */
     readonly versions: Record<string, string>;
     readonly areCpusKeptAwake: boolean;
@@ -18,7 +19,7 @@ machine, waking a CPU can take longer than a request to Redis, and that delay va
 `;
 
 /** Renders docs/benchmarks.md. */
-export function renderReport(sections: readonly string[], { versions, areCpusKeptAwake }: Environment): string {
+export function renderReport(sections: readonly string[], { commit, versions, areCpusKeptAwake }: Environment): string {
     const software = Object.entries(versions).map(([name, version]) => `${name} ${version}`);
     return `# Benchmarks
 
@@ -71,7 +72,7 @@ ${sections.join('\n')}
 ## Method
 
 - One machine with ${availableParallelism()} cores runs both the callers and Redis. Redis has no persistence. The \
-versions are ${software.join(', ')}.
+versions are ${software.join(', ')}. The commit of this lock is ${commit}.
 ${areCpusKeptAwake ? CPUS_KEPT_AWAKE : ''}- All callers run in one process, unless a section says otherwise. Callers that \
 compete for a key are spread over four clients, and each client has its own connections.
 - "On loopback" means that the clients connect directly to a local server. The simulated network is a local TCP proxy \

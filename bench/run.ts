@@ -7,7 +7,7 @@
  * `--only` prints the named scenarios (see scenarios.ts) and writes no files. `--rounds` overrides the
  * number of rounds. `--allow-idle` lets the CPUs sleep (see machine.ts).
  */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { waitFor } from '../test/support/waitFor';
@@ -31,6 +31,8 @@ async function main(): Promise<void> {
     const rounds = values.rounds === undefined ? undefined : Number(values.rounds);
     if (rounds !== undefined && rounds % 2 !== 1) throw new Error('--rounds must be a positive odd integer.');
     const scenarios = new Map(names.map((name) => [name, selectScenario(name, rounds)]));
+    const commit = currentCommit();
+    console.log(`Commit: ${commit}\n`);
     const deployments = await startDeployments();
     const areCpusKeptAwake = values['allow-idle'] !== true && keepCpusAwake();
 
@@ -50,8 +52,16 @@ async function main(): Promise<void> {
     const versions = { 'Node.js': process.versions.node, Redis: redisVersion, ...PEER_VERSIONS };
     writeFileSync(CHART_PATH, renderChart(results));
     const sections = [...results.values()].map(renderSection);
-    writeFileSync(REPORT_PATH, renderReport(sections, { versions, areCpusKeptAwake }));
+    writeFileSync(REPORT_PATH, renderReport(sections, { commit, versions, areCpusKeptAwake }));
     execFileSync('npx', ['prettier', '--write', REPORT_PATH]);
+}
+
+/** Returns the abbreviated hash, which ends in "-dirty" if there are uncommitted changes. */
+function currentCommit(): string {
+    const { status, stdout } = spawnSync('git', ['describe', '--always', '--dirty', '--exclude=*'], {
+        encoding: 'utf8',
+    });
+    return status === 0 ? stdout.trim() : 'unknown';
 }
 
 function selectScenario(name: string, rounds: number | undefined): Scenario {
