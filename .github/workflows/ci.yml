@@ -68,6 +68,7 @@ jobs:
 
     # Users get the pinned version. This job shows early whether the next update of ioredis will need work.
     ioredis:
+        if: github.event_name == 'schedule'
         runs-on: ubuntu-latest
         timeout-minutes: 20
         steps:
