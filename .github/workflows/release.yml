@@ -1,0 +1,56 @@
+# See "Releasing" in CONTRIBUTING.md.
+name: Release
+
+on:
+    push:
+        tags: ['v*']
+
+permissions:
+    contents: read
+
+jobs:
+    test:
+        runs-on: ubuntu-latest
+        timeout-minutes: 20
+        steps:
+            - uses: actions/checkout@v5
+            - uses: actions/setup-node@v5
+              with:
+                  node-version: '24'
+            - name: Check that the tag names the version in package.json
+              run: |
+                  version=$(node --print "require('./package.json').version")
+                  if [ "$GITHUB_REF_NAME" != "v$version" ]; then
+                      echo "::error::The tag is $GITHUB_REF_NAME, but package.json has version $version."
+                      exit 1
+                  fi
+            - run: .ci/run
+            - run: npm pack
+            - uses: actions/upload-artifact@v6
+              with:
+                  name: package
+                  path: '*.tgz'
+
+    # Only this job can publish. It installs no dependencies, so none of their code runs with that permission.
+    publish:
+        needs: test
+        runs-on: ubuntu-latest
+        timeout-minutes: 10
+        environment: npm
+        permissions:
+            id-token: write
+        steps:
+            - uses: actions/setup-node@v5
+              with:
+                  node-version: '24'
+            - uses: actions/download-artifact@v7
+              with:
+                  name: package
+            - name: Publish with provenance
+              env:
+                  # Needed only until this workflow is the package's trusted publisher.
+                  NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+              run: |
+                  registry=$(npm config get registry)
+                  npm config set "${registry#*:}:_authToken=$NPM_TOKEN"
+                  npm publish ./*.tgz --provenance --access public
