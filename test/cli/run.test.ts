@@ -148,7 +148,7 @@ suite('redis-lock run', () => {
     });
 
     test('works without /bin/sh, and passes on every argument after the first --', async () => {
-        const env = { NODE_OPTIONS: `--require ${JSON.stringify(require.resolve('./hideShell'))}` };
+        const env = withSystemShell('/no/such/sh');
         const cli = new Cli(['run', 'no-shell', '--', 'echo', 'a', '--', '-h', '--try'], { uri: uriOf(server), env });
         assert.deepEqual(await cli.result(), { stdout: 'a -- -h --try\n', stderr: '', exitCode: 0 });
     });
@@ -419,6 +419,63 @@ suite('redis-lock run', () => {
             await waitFor(() => isRunning(job.jobPid), false);
         });
 
+        for (const shell of ['dash', 'bash', 'busybox']) {
+            suite(`with ${shell} as /bin/sh, SIGKILL for run`, () => {
+                suiteSetup(function () {
+                    if (spawnSync(shell, ['-c', ':'], { argv0: 'sh', env: {} }).status !== 0) this.skip();
+                });
+
+                /** Also returns the pid of the script, which is the id of its session. */
+                async function startSession(
+                    key: string,
+                    script: string,
+                    worker: string,
+                ): Promise<Job & { leader: number }> {
+                    const env = { ...withSystemShell(shell), NODE: process.execPath, WORKER: worker };
+                    const job = await startWorker(`${key}:${shell}`, `echo "leader $$ "; ${script}`, { env });
+                    const leader = Number(/leader (\d+) /.exec(job.cli.stdout)?.[1]);
+                    afterTest(() => spawnSync('kill', ['-KILL', ...runningInSession(leader)]));
+                    return { ...job, leader };
+                }
+
+                async function assertDiesWithRun(cli: Cli, leader: number): Promise<void> {
+                    assert.isNotEmpty(runningInSession(leader));
+                    cli.kill('SIGKILL');
+                    await waitFor(() => runningInSession(leader).length, 0);
+                }
+
+                test('kills a worker under timeout, after SIGTERM has ended its script', async () => {
+                    const worker = `trap '' TERM; echo "worker $$ "; exec sleep 1000`;
+                    const { cli, leader } = await startSession(
+                        'timeout',
+                        'timeout 1h sh -c "$WORKER"; echo end',
+                        worker,
+                    );
+                    cli.kill('SIGTERM');
+                    await waitFor(() => stateOf(leader), '');
+                    await assertDiesWithRun(cli, leader);
+                });
+
+                test('kills a worker whose name has spaces, parentheses and a newline', async () => {
+                    // The worker is alone in its group, so no other process leads the watchdog to it.
+                    const script = `bash -c 'set -m; "$NODE" -e "$WORKER" & wait'`;
+                    const worker = `process.title = 'a) b\\n(c) d'; console.log('worker %s ', String(process.pid)); setInterval(() => {}, 1000)`;
+                    const { cli, key, leader } = await startSession('named', script, worker);
+                    await waitForRenewal(key);
+                    await assertDiesWithRun(cli, leader);
+                });
+
+                test('kills the process groups that a worker starts meanwhile', async () => {
+                    // The worker's input ends when the script's own group has been killed.
+                    const script = 'sleep 1000 | timeout 1h bash -c "$WORKER"';
+                    const worker = 'set -m; echo "worker $$ "; read; for i in {1..100}; do sleep 1000 & done';
+                    const { cli, key, leader } = await startSession('forking', script, worker);
+                    await waitForRenewal(key);
+                    await assertDiesWithRun(cli, leader);
+                });
+            });
+        }
+
         test('SIGKILL after SIGTERM also kills the command of a nested run', async () => {
             const worker = `trap "echo ignored" TERM; echo "worker $$ "; while :; do sleep 0.1; done`;
             const env = { NODE: process.execPath, BINARY, WORKER: worker };
@@ -658,9 +715,20 @@ suite('redis-lock run', () => {
     });
 });
 
+/** Returns the environment variables that make the CLI start another program in place of `/bin/sh`. */
+function withSystemShell(shell: string): NodeJS.ProcessEnv {
+    return { SYSTEM_SHELL: shell, NODE_OPTIONS: `--require ${JSON.stringify(require.resolve('./replaceShell'))}` };
+}
+
 /** A zombie (state Z) has exited and does not count. */
 function isRunning(pid: number): boolean {
     return !['', 'Z'].includes(stateOf(pid));
+}
+
+/** Returns the pids of a session, without its zombies. */
+function runningInSession(leader: number): string[] {
+    const table = spawnSync('ps', ['-o', 'pid=,stat=', '-s', String(leader)]).stdout.toString();
+    return table.match(/\d+(?= +[^Z ])/g) ?? [];
 }
 
 /** The state that `ps` reports, such as S for sleeping and T for stopped. Empty if there is no such process. */
