@@ -486,6 +486,17 @@ suite('redis-lock run', () => {
             await waitFor(() => isRunning(job.jobPid), false);
         });
 
+        test(
+            'a script gets SIGTERM before its child, and so runs its trap instead of its next step',
+            withAndWithoutTerminal(async (terminal) => {
+                const env = { NODE_OPTIONS: `--require ${JSON.stringify(require.resolve('./listChildrenFirst'))}` };
+                const script = `trap 'echo trapped; exit' TERM; timeout 1h sh -c "$WORKER"; echo continued`;
+                const { cli, cliPid } = await startWorker(`order:${terminal}`, script, { terminal, env });
+                process.kill(cliPid, 'SIGTERM');
+                assert.deepEqual((await cli.result()).stdout.match(/trapped|continued/g), ['trapped']);
+            }),
+        );
+
         suite('after SIGTERM has ended the shell of a worker', () => {
             /** The worker reports each SIGTERM, and ends when it reads a line. */
             async function startDraining(key: string, terminal: boolean): Promise<Job> {
