@@ -106,7 +106,7 @@ function checkEviction({ primaries }: Observations): Verdict[] {
 
 /** Judges the server that is slowest to detect a crash, because the failover may need its vote. */
 function checkFailoverTime({ settings, sentinels, primaries }: Observations): Verdict[] {
-    const { topology, ttl, replicas, grace_period: gracePeriod } = settings;
+    const { topology, ttl, replicas } = settings;
     // A Cluster without replicas cannot fail over, so it has no failover that could be too slow.
     const hasNoReplicas = replicas === 0 && primaries.every((primary) => connectedReplicas(primary) === 0);
     if (topology === 'cluster' && hasNoReplicas) return [];
@@ -123,15 +123,13 @@ function checkFailoverTime({ settings, sentinels, primaries }: Observations): Ve
     const outageMs = detectionMs + PROMOTION_MS;
     const requiredTtl = Math.ceil(TTL_PER_OUTAGE * outageMs);
     if (ttl >= requiredTtl) return [];
-    // The configuration is rejected if its TTL exceeds its grace period.
-    const optionsToRaise =
-        gracePeriod > 0 && gracePeriod < requiredTtl ? 'both options.ttl and options.grace_period' : 'options.ttl';
     return [
         warning(
             `With ${setting} at ${timeoutMs}, replacing a crashed primary can take about ${outageMs} ms. ` +
                 `A lease with a TTL of ${ttl} ms can be lost in that time.`,
-            `Lower ${setting} on every ${server} (see docs/topologies.md), or raise ${optionsToRaise} to ${requiredTtl}. ` +
-                'An elected leader and redis-lock run need twice that TTL, which any grace period must cover too.',
+            `Lower ${setting} on every ${server} (see docs/topologies.md), or raise options.ttl to ${requiredTtl}. ` +
+                `If you set options.grace_period, it must then be at least ${requiredTtl} too. ` +
+                'An elected leader and redis-lock run need twice these values.',
         ),
     ];
 }

@@ -6,10 +6,10 @@ import type { Settings } from '../../config/settings';
 import { error, ok, warning, type Verdict } from './Finding';
 import type { Observations, PrimaryObservation } from './observe';
 
-/** Precedes each advice to set `options.grace_period` or `options.replicas`, which many services do not need. */
-const WHO_NEEDS_THE_OPTION =
-    'Change the options only if some work checks no fencing token, and a second holder is worse than a pause ' +
-    '(see docs/guarantees.md#which-option-to-set).';
+/** Begins each advice to set `options.grace_period` or `options.replicas`, which many services do not need. */
+const IF_NEEDED =
+    'You need another option only if some work checks no fencing token, and a second holder is worse than a pause ' +
+    '(see docs/guarantees.md#which-option-to-set). In that case,';
 
 const FORMER_PRIMARY_DEFINITION =
     'A former primary is a server that has already been the primary since it last started.';
@@ -34,13 +34,14 @@ export function checkRestart({ settings, primaries }: Observations): Verdict[] {
             ),
         ];
     }
-    return [
-        warning(
-            'A lock can have two holders after a restart that loses data.',
-            `${WHO_NEEDS_THE_OPTION} Set options.grace_period to ${settings.ttl} on all clients. ` +
-                'Raise it if you raise options.ttl, or if a call has a longer ttl or minHoldTime.',
-        ),
-    ];
+    return [warning('A lock can have two holders after a restart that loses data.', gracePeriodRemedy(settings))];
+}
+
+function gracePeriodRemedy({ ttl }: Settings): string {
+    return (
+        `${IF_NEEDED} set options.grace_period on all clients. ` +
+        `It must cover options.ttl (now ${ttl}), and the ttl and minHoldTime of every call.`
+    );
 }
 
 export function checkFailover(observations: Observations): Verdict[] {
@@ -54,7 +55,7 @@ export function checkFailover(observations: Observations): Verdict[] {
         return [
             warning(
                 `The primaries have ${counts.join(', ')} replicas, and a lock can have two holders after a failover.`,
-                `${WHO_NEEDS_THE_OPTION} Give every primary the same number of replicas, and set options.replicas to that number. ${REPLICAS_CAVEATS}`,
+                `${IF_NEEDED} give every primary the same number of replicas, and set options.replicas to that number. ${REPLICAS_CAVEATS}`,
             ),
         ];
     }
@@ -104,7 +105,7 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected === undefined) {
         return warning(
             `${address} does not report its replicas through INFO, so the effect of a failover is unknown.`,
-            `${WHO_NEEDS_THE_OPTION} If it can fail over, options.replicas must equal its number of replicas. ${REPLICAS_CAVEATS}`,
+            `${IF_NEEDED} set options.replicas to the number of replicas, if the server can fail over. ${REPLICAS_CAVEATS}`,
         );
     }
 
@@ -112,7 +113,7 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected > required) {
         return warning(
             `${state} but options.replicas is ${required}, so a lock can have two holders after a failover.`,
-            `${WHO_NEEDS_THE_OPTION} Set options.replicas to the number of replicas on all clients. ${REPLICAS_CAVEATS}`,
+            `${IF_NEEDED} set options.replicas to the number of replicas on all clients. ${REPLICAS_CAVEATS}`,
         );
     }
     if (connected < required) {
@@ -126,7 +127,7 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected === 0 && settings.topology === 'sentinel') {
         return warning(
             `${state}, and a lock can have two holders if Sentinel promotes a disconnected replica.`,
-            `Restore the replicas. ${WHO_NEEDS_THE_OPTION} Set options.replicas to the number of replicas. ${REPLICAS_CAVEATS}`,
+            `Restore the replicas. ${IF_NEEDED} set options.replicas to the number of replicas. ${REPLICAS_CAVEATS}`,
         );
     }
     if (connected === 0) {
@@ -137,7 +138,7 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (gracePeriod === 0) {
         return warning(
             `${state}, but there is no grace period. If the primary restarts without its data, the replicas lose their locks too.`,
-            'Remove options.grace_period, so that it defaults to options.ttl.',
+            gracePeriodRemedy(settings),
         );
     }
     return ok(

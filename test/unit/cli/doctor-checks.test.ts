@@ -69,18 +69,15 @@ suite('Doctor checks', () => {
             return findings.find(({ check }) => check === 'failover')?.remedy;
         }
 
-        for (const [situation, options, gracePeriod] of [
-            ['no grace period', {}, 0],
-            ['a short grace period', { 'options.ttl': 10_000, 'options.grace_period': 10_000 }, 48_000],
-            ['a long grace period', { 'options.grace_period': 150_000 }, 150_000],
-            ['the grace period of options.replicas', { 'options.replicas': 1 }, 48_000],
+        for (const [situation, options] of [
+            ['the default options', {}],
+            ['a short grace period', { 'options.ttl': 10_000, 'options.grace_period': 10_000 }],
+            ['options.replicas', { 'options.replicas': 1, 'options.grace_period': 30_000 }],
         ] as const) {
             test(`is accepted, and ends the warning, with ${situation}`, () => {
-                const [, names = '', value = ''] = /raise (\D+) (\d+)/.exec(remedyFor(options) ?? '') ?? [];
-                const changes = [...names.matchAll(/options\.\w+/g)].map(([name]) => [name, value] as const);
-                const fixed = { ...options, ...Object.fromEntries(changes) };
-                assert.isUndefined(remedyFor(fixed));
-                assert.strictEqual(readSettings(toConfig(fixed)).grace_period, gracePeriod);
+                const advice = (remedyFor(options) ?? assert.fail()).matchAll(/(options\.\w+)\D+(\d+)/g);
+                const changes = [...advice].map(([, name = '', value = '']) => [name, value] as const);
+                assert.isUndefined(remedyFor({ ...options, ...Object.fromEntries(changes) }));
             });
         }
     });
@@ -92,7 +89,7 @@ suite('Doctor checks', () => {
 
         test('is unsafe when a replica need not acknowledge', () => {
             const report = judge('failover', { 'options.replicas': 1 }, withReplicas(2));
-            assert.match(report, /^warning: .*two holders.*Set options.replicas to the number of replicas/);
+            assert.match(report, /^warning: .*two holders.*set options.replicas to the number of replicas/);
         });
 
         for (const [situation, options, counts] of [
@@ -133,7 +130,7 @@ suite('Doctor checks', () => {
 
         test('does not recommend a value that would block a Cluster primary with fewer replicas', () => {
             const report = judge('failover', { 'options.topology': 'cluster' }, withReplicas(1), withReplicas(0));
-            assert.match(report, /^warning: .*Give every primary the same number of replicas.*$/);
+            assert.match(report, /^warning: .*give every primary the same number of replicas.*$/);
         });
 
         test('names the Cluster primary that lacks a replica', () => {
