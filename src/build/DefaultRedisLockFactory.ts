@@ -18,7 +18,7 @@ export class DefaultRedisLockFactory extends Factory {
     constructor() {
         super();
         this.registerAsType(new Descriptor('pip-services', 'lock', 'redis', '*', '1.0'), RedisLock);
-        // As `memory`, this class would replace one that the application has registered for that kind.
+        // Registering StaticDiscovery as `memory` would replace an application's own class for that kind.
         this.registerAsType(new Descriptor('pip-services', 'discovery', 'static', '*', '1.0'), StaticDiscovery);
     }
 }

@@ -88,7 +88,8 @@ export interface Election {
      * returning a cleanup.
      *
      * If the callback itself must leave the election for good, call `resign` without awaiting it, or each would wait for
-     * the other. `lease.release()` frees the lock at once, so the cleanup would run beside the next leader.
+     * the other. Do not call `lease.release()` instead: it frees the lock at once, so the cleanup would run beside
+     * the next leader.
      *
      * It is bound to its election, so it can be passed on, as in `process.on('SIGTERM', election.resign)`.
      */

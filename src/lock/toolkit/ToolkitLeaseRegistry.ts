@@ -89,6 +89,7 @@ export class ToolkitLeaseRegistry<Held extends Lease = Lease> {
     /** The leases on each key, oldest first. */
     readonly #entriesByKey = new Map<string, Entry<Held>[]>();
     #entryCount = 0;
+    /** The contexts that did not get a lock, because of contention or an error. */
     readonly #failedContexts = new WeakSet();
     readonly #requestedKeys = new WeakMap<object, Set<string>>();
     /**

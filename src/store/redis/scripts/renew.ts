@@ -55,7 +55,7 @@ return 1
  * Extends the exclusive lock of whichever holder id has the given owner. This implements `RedisLock.renew`.
  *
  * The script compares the owner itself, because `resume` can change the holder id at any moment. A client that first
- * looked the holder id up could be refused although the owner has held the lock throughout.
+ * looked the holder id up could fail although the owner has held the lock throughout.
  *
  * - ARGV[1]: owner
  * - ARGV[2]: minimum TTL in ms
