@@ -1,5 +1,4 @@
 /** Runs the recipes for jobs as printed, as plain JavaScript. */
-import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import { RedisLock } from '../../src';
@@ -223,7 +222,7 @@ suite('Job recipes', () => {
         }
 
         function request(): Promise<unknown> {
-            const scope = { lock, context: null, randomUUID, queue: { add }, console: { log: () => refusals++ } };
+            const scope = { lock, context: null, queue: { add }, console: { log: () => refusals++ } };
             return runRecipe(recipeWith('queue.add('), scope);
         }
 
@@ -318,7 +317,7 @@ suite('Job recipes', () => {
 
         function handOver(finish: (handover: Handover) => unknown): Promise<unknown> {
             const code = recipeWith('exportService').replace('autoRenew', 'ttl: 600000, autoRenew');
-            const scope = { lock, context: null, randomUUID, reports: { prepare: () => undefined } };
+            const scope = { lock, context: null, reports: { prepare: () => undefined } };
             return runRecipe(code, { ...scope, exportService: { finish } });
         }
 

@@ -1,18 +1,27 @@
 import { compileFunction } from 'node:vm';
 import { assert } from 'chai';
+import { importsOf, load, withoutImports } from './imports';
 import { blocksOf } from './pages';
 
 const RECIPE_PAGES = ['docs/recipes.md', 'docs/shutdown.md', 'docs/migration.md'];
 
-/** Returns the recipe that contains a text, without its imports and `export` keywords. It must have no types. */
+/** Returns the recipe that contains a text, without its `export` keywords. It must have no types. */
 export function recipeWith(text: string): string {
     const blocks = RECIPE_PAGES.flatMap((page) => [...blocksOf(page, 'js'), ...blocksOf(page, 'ts')]);
     const recipe = blocks.find((block) => block.includes(text)) ?? assert.fail(text);
-    return recipe.replaceAll(/^(import .*|export )/gm, '');
+    return recipe.replaceAll(/^export /gm, '');
 }
 
-/** Runs uncompiled code as the body of an async function, with the properties of `scope` as variables. */
+/**
+ * Runs uncompiled code as the body of an async function. Its variables are what it imports from packages, and the
+ * properties of `scope`, which take precedence. The caller must supply what the code imports from relative paths.
+ */
 export async function runRecipe(code: string, scope: object): Promise<unknown> {
-    const run = compileFunction(`return (async () => { ${code} })();`, Object.keys(scope));
-    return (await Reflect.apply(run, undefined, Object.values(scope))) as unknown;
+    const variables = {};
+    for (const statement of importsOf(code)) {
+        if (!statement.module.startsWith('.')) Object.assign(variables, await load(statement));
+    }
+    Object.assign(variables, scope);
+    const run = compileFunction(`return (async () => { ${withoutImports(code)} })();`, Object.keys(variables));
+    return (await Reflect.apply(run, undefined, Object.values(variables))) as unknown;
 }
