@@ -1,4 +1,4 @@
-/** Runs the pino recipe as printed, with a stand-in for pino. */
+/** Runs the pino recipe as printed, on the real pino. */
 import { assert } from 'chai';
 import { Context } from 'pip-services4-components-node';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
@@ -9,18 +9,23 @@ suite('The pino recipe', () => {
     test('logs the keys and the trace id as fields, for every kind of context', async () => {
         const lock = await openLock({}, new MemoryStore());
         const lines: unknown[] = [];
-        const pino = (): object => ({ debug: (...line: unknown[]) => lines.push(line) });
-        await runRecipe(recipeWith('pino()'), { lock, pino });
+        const destination = { write: (line: string) => lines.push(JSON.parse(line)) };
+        const options = { level: 'debug', base: null, timestamp: false };
+        await runRecipe(recipeWith('pino()').replace('pino()', 'pino(options, destination)'), {
+            lock,
+            options,
+            destination,
+        });
 
         const lease = await lock.acquire('first', 'a');
         await lock.acquire(lease, 'b');
         await lock.acquire(Context.fromTraceId('second'), 'c');
         await lock.acquire(null, ['d', 'e']);
         assert.deepEqual(lines, [
-            [{ lockKeys: ['a'], traceId: 'first', err: undefined }, 'Acquired lock "a"'],
-            [{ lockKeys: ['b'], traceId: 'first', err: undefined }, 'Acquired lock "b"'],
-            [{ lockKeys: ['c'], traceId: 'second', err: undefined }, 'Acquired lock "c"'],
-            [{ lockKeys: ['d', 'e'], traceId: undefined, err: undefined }, 'Acquired lock "d" (and 1 more key)'],
+            { level: 20, lockKeys: ['a'], traceId: 'first', msg: 'Acquired lock "a"' },
+            { level: 20, lockKeys: ['b'], traceId: 'first', msg: 'Acquired lock "b"' },
+            { level: 20, lockKeys: ['c'], traceId: 'second', msg: 'Acquired lock "c"' },
+            { level: 20, lockKeys: ['d', 'e'], msg: 'Acquired lock "d" (and 1 more key)' },
         ]);
     });
 });
