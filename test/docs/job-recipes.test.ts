@@ -1,5 +1,6 @@
 /** Runs the recipes for jobs as printed, as plain JavaScript. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Queue, type Worker as BullWorker } from 'bullmq';
 import { assert } from 'chai';
 import { RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
@@ -12,17 +13,6 @@ import { RedisServer } from '../support/RedisServer';
 import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
 import { recipeWith, runRecipe } from './runRecipe';
-
-interface Job {
-    readonly id: string;
-    readonly data: object;
-    readonly deduplicationId: string | undefined;
-}
-
-interface JobOptions {
-    readonly jobId?: string;
-    readonly deduplication?: { readonly id: string };
-}
 
 interface Cancellable {
     readonly signal: AbortSignal;
@@ -205,33 +195,27 @@ suite('Job recipes', () => {
 
     suite('a queued job', () => {
         const KEY = 'import:42';
-        /** The unfinished jobs of a stand-in for BullMQ's queue. */
-        let jobs: Job[];
+        let queue: Queue;
         let completedJobs: Set<string>;
         let refusals: number;
         /** How many workers have crashed during the first job. */
         let crashes: number;
 
-        /** Like BullMQ, it returns the unfinished job with the same deduplication id, or else a new job. */
-        function add(_name: string, data: object, { jobId, deduplication }: JobOptions): Job {
-            const original = deduplication && jobs.find((job) => job.deduplicationId === deduplication.id);
-            if (original) return original;
-            const job = { id: jobId ?? String(jobs.length + 1), data, deduplicationId: deduplication?.id };
-            jobs.push(job);
-            return job;
-        }
-
         function request(): Promise<unknown> {
-            const scope = { lock, context: null, queue: { add }, console: { log: () => refusals++ } };
+            const scope = { lock, context: null, queue, console: { log: () => refusals++ } };
             return runRecipe(recipeWith('queue.add('), scope);
         }
 
-        /** Delivers the first job to a stand-in for BullMQ's worker, and settles as that attempt does. */
-        function deliver(worker: RedisLock, run = (_options: Cancellable): unknown => runs++, record?: object) {
+        /**
+         * Delivers the first job to a stand-in for BullMQ's worker, and settles as that attempt does. BullMQ itself
+         * cannot be made to repeat a delivery at a chosen moment.
+         */
+        async function deliver(worker: RedisLock, run = (_options: Cancellable): unknown => runs++, record?: object) {
+            const jobs = await queue.getWaiting();
             class Worker {
                 readonly attempt: unknown;
 
-                constructor(_queue: string, processor: (job?: Job) => unknown, { maxStalledCount = 1 }) {
+                constructor(_queue: string, processor: (job: unknown) => unknown, { maxStalledCount = 1 }) {
                     if (crashes > maxStalledCount) throw new Error('The job has stalled too often.');
                     this.attempt = processor(jobs[0]);
                 }
@@ -241,8 +225,21 @@ suite('Job recipes', () => {
         }
 
         setup(async () => {
-            [jobs, completedJobs, refusals, crashes] = [[], new Set(), 0, 0];
+            [completedJobs, refusals, crashes] = [new Set(), 0, 0];
+            queue = new Queue('imports', { connection: { host: redis.host, port: redis.port } });
+            afterTest(() => queue.close());
             await request();
+        });
+
+        test("runs under the lock in BullMQ's worker, and can then be requested again", async () => {
+            const code = recipeWith('new Worker(').replace('localhost', redis.host).replace('6379', String(redis.port));
+            const importer = { run: async () => (await isLocked(lock, KEY)) && runs++ };
+            const worker = (await runRecipe(`${code} return worker;`, { lock, importer, completedJobs })) as BullWorker;
+            afterTest(() => worker.close());
+            await waitFor(() => queue.getCompletedCount(), 1);
+            await request();
+            await waitFor(() => queue.getCompletedCount(), 2);
+            assert.deepEqual({ runs, refusals }, { runs: 2, refusals: 0 });
         });
 
         test('holds no lock while it is queued, for which the job ahead of it could wait', async () => {
@@ -253,12 +250,12 @@ suite('Job recipes', () => {
             await request();
             await redis.client.del(KEY);
             await request();
-            assert.deepEqual({ jobs: jobs.length, refusals }, { jobs: 1, refusals: 2 });
+            assert.deepEqual({ jobs: await queue.count(), refusals }, { jobs: 1, refusals: 2 });
         });
 
         test('is not mistaken for an earlier job, even if the queue has started its ids over', async () => {
             await deliver(lock);
-            jobs = [];
+            await queue.obliterate();
             await request();
             await deliver(lock);
             assert.deepEqual({ runs, refusals }, { runs: 2, refusals: 0 });
