@@ -39,6 +39,8 @@ export class ConsumerProject {
             'chai',
             '@types/chai',
             '@opentelemetry/api',
+            'pg',
+            '@types/pg',
         ]) {
             symlinkSync(join(ROOT, 'node_modules', name), this.path(`node_modules/${name}`));
         }

@@ -81,31 +81,6 @@ export const FRAMEWORKS: Readonly<Record<string, StandIn>> = {
         code: 'exports.ObjectSchema = class { withRequiredProperty() { return this; } };',
         types: 'export declare class ObjectSchema { withRequiredProperty(name: string): ObjectSchema; }',
     },
-    // A pool posts each statement to its connection string, where ShopReplica.ts runs it. As in the real package, a
-    // query fails after `end`.
-    pg: {
-        code: `
-            exports.Pool = class extends require('node:events') {
-                #hasEnded = false;
-                constructor({ connectionString }) { super(); this.uri = connectionString; }
-                async end() { this.#hasEnded = true; }
-                async query(...statement) {
-                    if (this.#hasEnded) throw new Error('The pool has ended.');
-                    const request = require('node:http').request(this.uri, { method: 'POST', agent: false });
-                    const [response] = await require('node:events').once(request.end(JSON.stringify(statement)), 'response');
-                    const { rows, error } = await require('node:stream/consumers').json(response);
-                    if (error) throw new Error(error);
-                    return { rows };
-                }
-            };`,
-        types: `
-            export declare class Pool {
-                constructor(config: { connectionString: string; connectionTimeoutMillis: number; query_timeout: number });
-                on(event: 'error', listener: (error: Error) => void): this;
-                query(sql: string, values: unknown[]): Promise<{ rows: unknown[] }>;
-                end(): Promise<void>;
-            }`,
-    },
     // As in the real package, the logger has no `info` method. It prints only in a process that was started with --log.
     '@nestjs/common': {
         code: `

@@ -1,10 +1,10 @@
-/** Runs the periodic job as printed, on PGlite and three replicas whose clocks and ticks the test controls. */
-import { EventEmitter } from 'node:events';
+/** Runs the periodic job as printed, on pg, PGlite and three replicas whose clocks and ticks the test controls. */
 import type { PGlite } from '@electric-sql/pglite';
 import { assert } from 'chai';
-import { RunningWork } from '../../src';
+import type { Pool } from 'pg';
+import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
-import { POSTGRES_START_TIMEOUT_MS, startPostgres } from '../support/postgres';
+import { POSTGRES_START_TIMEOUT_MS, servePostgres, startPostgres, withLongPoolTimeouts } from '../support/postgres';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 import { blocksOf } from './pages';
@@ -13,34 +13,19 @@ import { recipeWith, runRecipe } from './runRecipe';
 const HOUR_MS = 3_600_000;
 
 interface Replica {
+    readonly pool: Pool;
     /** Fires the timer unless it has been stopped, and resolves when that tick has ended. */
     tick(): Promise<void>;
     stop(): Promise<void>;
-}
-
-let postgres: PGlite;
-
-/** Stands in for the pool of node-postgres. */
-class FakePool extends EventEmitter {
-    beforeStatement: (verb: string) => unknown = () => undefined;
-    #hasEnded = false;
-
-    async end(): Promise<void> {
-        this.#hasEnded = true;
-    }
-
-    async query(sql: string, values: unknown[]): Promise<{ rows: unknown[] }> {
-        assert.isFalse(this.#hasEnded, 'The pool has ended');
-        await this.beforeStatement(sql.slice(0, sql.indexOf(' ')));
-        return postgres.query(sql, values);
-    }
 }
 
 const failure = new Error('The step failed.');
 
 suite('The periodic job recipe', () => {
     let redis: RedisServer;
-    let pool: FakePool;
+    let postgres: PGlite;
+    let postgresUri: string;
+    let beforeStatement: (verb: string) => unknown;
     let now: number;
     let runs: number;
     let errors: unknown[];
@@ -55,10 +40,10 @@ suite('The periodic job recipe', () => {
             runs++;
             await duringJob();
         };
-        const stop = await runRecipe(`${recipeWith('sendReportIfDue')} return stopReports;`, {
+        const recipe = withLongPoolTimeouts(recipeWith('sendReportIfDue'));
+        const result = await runRecipe(`${recipe} return [pool, stopReports];`, {
             lock: await openLock(redis.settings),
-            Pool: new Proxy(FakePool, { construct: () => pool }),
-            RunningWork,
+            process: { env: { POSTGRES_URI: postgresUri } },
             reports: { send },
             console: { error: (error: unknown) => errors.push(error) },
             setInterval: (callback: typeof onTick) => (onTick = callback),
@@ -67,7 +52,16 @@ suite('The periodic job recipe', () => {
                 static override now = (): number => now + clockOffsetMs;
             },
         });
-        return { tick: async () => onTick?.(), stop: stop as Replica['stop'] };
+        const [pool, stop] = result as [Pool, Replica['stop']];
+        afterTest(() => pool.ending || pool.end());
+        const query = pool.query.bind(pool);
+        Object.assign(pool, {
+            async query(sql: string, values: unknown[]) {
+                await beforeStatement(sql.slice(0, sql.indexOf(' ')));
+                return query(sql, values);
+            },
+        });
+        return { pool, tick: async () => onTick?.(), stop };
     }
 
     async function tickInTurn(): Promise<void> {
@@ -94,8 +88,9 @@ suite('The periodic job recipe', () => {
         // The record of another job must not keep this job from running.
         await postgres.query("INSERT INTO completed_runs VALUES ('another job', $1)", [new Date(HOUR_MS)]);
         redis = await RedisServer.start();
-        [pool, now, runs, errors] = [new FakePool(), 1.5 * HOUR_MS, 0, []];
-        duringJob = () => undefined;
+        postgresUri = await servePostgres(postgres);
+        [now, runs, errors] = [1.5 * HOUR_MS, 0, []];
+        duringJob = beforeStatement = () => undefined;
         [first, second, late] = await Promise.all([startReplica(0), startReplica(0), startReplica(-2000)]);
     });
 
@@ -109,7 +104,7 @@ suite('The periodic job recipe', () => {
 
     test('holds the lock from before it reads the record until it has written it', async () => {
         const locked: string[] = [];
-        pool.beforeStatement = async (verb) => (await redis.client.exists('report')) && locked.push(verb);
+        beforeStatement = async (verb) => (await redis.client.exists('report')) && locked.push(verb);
         await first.tick();
         assert.deepEqual(locked, ['SELECT', 'INSERT']);
     });
@@ -121,7 +116,7 @@ suite('The periodic job recipe', () => {
     });
 
     test('repeats a job whose record was not written, as the recipe warns', async () => {
-        pool.beforeStatement = (verb) => verb === 'INSERT' && runs === 1 && Promise.reject(failure);
+        beforeStatement = (verb) => verb === 'INSERT' && runs === 1 && Promise.reject(failure);
         await tickInTurn();
         assert.deepEqual(await outcome(), { runs: 2, hours: [1], errors: [failure] });
     });
@@ -138,7 +133,7 @@ suite('The periodic job recipe', () => {
     });
 
     test("listens for the pool's error event, which would crash the process", () => {
-        assert.doesNotThrow(() => pool.emit('error', failure));
+        assert.doesNotThrow(() => first.pool.emit('error', failure));
     });
 
     test('waits for the job and its record at shutdown, and stops ticking', async () => {

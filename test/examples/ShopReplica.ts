@@ -1,10 +1,10 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { json } from 'node:stream/consumers';
+import { connect, createServer, type AddressInfo } from 'node:net';
+import { pipeline } from 'node:stream';
 import type { PGlite } from '@electric-sql/pglite';
 import { afterTest } from '../support/hooks';
+import { servePostgres } from '../support/postgres';
 import { waitFor } from '../support/waitFor';
 
 /** Prints a line when a component begins to wait for its work, and when the lock begins to close. */
@@ -25,7 +25,26 @@ interface Reply {
     readonly body: unknown;
 }
 
-/** A process of examples/shop. Its stand-in for `pg` sends each statement to this object, which runs it on PGlite. */
+/** Starts a proxy to PostgreSQL that awaits `beforeStatement` before it forwards a statement, and returns its URI. */
+async function startProxy(target: string, beforeStatement: (verb: string) => Promise<void>): Promise<string> {
+    async function* delay(requests: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
+        for await (const request of requests) {
+            const [verb] = /SELECT|INSERT|UPDATE/.exec(request.toString()) ?? [];
+            if (verb !== undefined) await beforeStatement(verb);
+            yield request;
+        }
+    }
+    const { hostname, port } = new URL(target);
+    const proxy = createServer({ noDelay: true }, (client) => {
+        // A replica that is killed resets its connections, so errors are expected.
+        pipeline(client, delay, connect(Number(port), hostname), client, () => undefined);
+    });
+    await once(proxy.listen(0, hostname), 'listening');
+    afterTest(() => proxy.close());
+    return target.replace(`:${port}`, `:${(proxy.address() as AddressInfo).port}`);
+}
+
+/** A process of examples/shop. It reaches PGlite through a proxy that can delay a statement. */
 export class ShopReplica {
     output = '';
     readonly exited: Promise<unknown[]>;
@@ -42,22 +61,8 @@ export class ShopReplica {
     /** Starts a replica from the compiled folder. It is killed after the test. */
     static async start(folder: string, config: string, postgres: PGlite): Promise<ShopReplica> {
         const delays = new Map<string, () => Promise<void>>();
-        const run = async (statement: unknown): Promise<object> => {
-            const [sql, values] = statement as [string, unknown[]];
-            await delays.get(sql.slice(0, sql.indexOf(' ')))?.();
-            return postgres.query(sql, values);
-        };
-        const database = createServer((request, response) => {
-            void json(request)
-                .then(run)
-                .catch((error: unknown) => ({ error: String(error) }))
-                .then((result) => response.end(JSON.stringify(result)));
-        });
-        await once(database.listen(0, '127.0.0.1'), 'listening');
-        afterTest(() => database.close().closeAllConnections());
-
-        const { port } = database.address() as AddressInfo;
-        const env = { ...process.env, POSTGRES_URI: `http://127.0.0.1:${port}`, REDIS_PASS: '', NODE_V8_COVERAGE: '' };
+        const uri = await startProxy(await servePostgres(postgres), async (verb) => delays.get(verb)?.());
+        const env = { ...process.env, POSTGRES_URI: uri, REDIS_PASS: '', NODE_V8_COVERAGE: '' };
         const args = ['--eval', REPORT_SHUTDOWN, '--', 'shop', '--config', config];
         const replica = new ShopReplica(spawn(process.execPath, args, { cwd: folder, env }), delays);
         afterTest(() => replica.signal('SIGKILL') && replica.exited);

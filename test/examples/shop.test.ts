@@ -11,7 +11,7 @@ import { ConsumerProject } from '../docs/ConsumerProject';
 import { blocksOf, PAGES, read, ROOT } from '../docs/pages';
 import { openLock } from '../support/locks';
 import { waitForWaiters } from '../support/lockState';
-import { POSTGRES_START_TIMEOUT_MS, startPostgres } from '../support/postgres';
+import { POSTGRES_START_TIMEOUT_MS, startPostgres, withLongPoolTimeouts } from '../support/postgres';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 import { ShopReplica } from './ShopReplica';
@@ -40,6 +40,7 @@ suite('Shop example', () => {
             'shop/ArchiveJob.ts',
             job.replace(/TICK_MS = \d+/, 'TICK_MS = 50').replace(/sleep\(\d+/, 'sleep(0'),
         );
+        project.write('shop/Database.ts', withLongPoolTimeouts(readCopy('Database.ts')));
         project.node(join(ROOT, 'node_modules/typescript/bin/tsc'), '--project', 'shop');
         postgres = await startPostgres(readCopy('schema.sql'));
         redis = await RedisServer.startForSuite();
