@@ -41,6 +41,8 @@ export class ConsumerProject {
             '@opentelemetry/api',
             'pg',
             '@types/pg',
+            '@nestjs',
+            'rxjs',
         ]) {
             symlinkSync(join(ROOT, 'node_modules', name), this.path(`node_modules/${name}`));
         }
@@ -59,8 +61,10 @@ export class ConsumerProject {
     compile(compiler: 'typescript' | 'typescript5', type: 'commonjs' | 'module'): void {
         const module = type === 'module' ? 'nodenext' : 'commonjs';
         const options = { module, target: 'es2020', lib: ['es2020'], types: ['node'], strict: true, outDir: 'out' };
+        // NestJS finds a constructor's dependencies through the metadata of these decorators.
+        const decorators = { experimentalDecorators: true, emitDecoratorMetadata: true };
         this.write('package.json', JSON.stringify({ type }));
-        this.write('tsconfig.json', JSON.stringify({ compilerOptions: options }));
+        this.write('tsconfig.json', JSON.stringify({ compilerOptions: { ...options, ...decorators } }));
         this.node(join(ROOT, 'node_modules', compiler, 'bin', 'tsc'));
     }
 

@@ -81,29 +81,4 @@ export const FRAMEWORKS: Readonly<Record<string, StandIn>> = {
         code: 'exports.ObjectSchema = class { withRequiredProperty() { return this; } };',
         types: 'export declare class ObjectSchema { withRequiredProperty(name: string): ObjectSchema; }',
     },
-    // As in the real package, the logger has no `info` method. It prints only in a process that was started with --log.
-    '@nestjs/common': {
-        code: `
-            exports.Injectable = () => () => {};
-            exports.Logger = class {
-                constructor(name) {
-                    for (const level of ['debug', 'log', 'warn', 'error']) {
-                        this[level] = (message) => process.argv.includes('--log') && console.log(level, name, message);
-                    }
-                }
-            };`,
-        types: `
-            export declare function Injectable(): (...args: unknown[]) => void;
-            export declare class Logger {
-                constructor(name: string);
-                debug(message: unknown): void;
-                log(message: unknown): void;
-                warn(message: unknown): void;
-                error(message: unknown): void;
-            }`,
-    },
-    '@nestjs/schedule': {
-        code: 'exports.Cron = () => () => {};',
-        types: 'export declare function Cron(time: string): (...args: unknown[]) => void;',
-    },
 };

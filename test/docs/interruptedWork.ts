@@ -21,9 +21,12 @@ function onClose(prototype: Closable, listener: () => void): void {
     };
 }
 
-/** From now on, a lock client prints a line when it starts to close. */
-export function observeShutdown(): void {
-    shutdownWaits = new Promise((resolve) => onClose(RunningWork.prototype, resolve));
+/**
+ * From now on, a lock client prints a line when it starts to close. `whileWaiting` runs after the shutdown has begun to
+ * wait for the work, and before that work ends.
+ */
+export function observeShutdown(whileWaiting?: () => Promise<void>): void {
+    shutdownWaits = new Promise<void>((resolve) => onClose(RunningWork.prototype, resolve)).then(whileWaiting);
     onClose(RedisLock.prototype, () => console.log('Closing the lock'));
 }
 

@@ -10,6 +10,7 @@ import { RedisServer } from '../support/RedisServer';
 import { ConsumerProject } from './ConsumerProject';
 import * as fixtures from './fixtures';
 import { blocksOf, PAGES, proseOf, read, ROOT } from './pages';
+import { recipeWith } from './runRecipe';
 
 /** Catches files that are packed by mistake. It is not a budget for code or documentation. */
 const MAX_UNPACKED_BYTES = 2_000_000;
@@ -23,14 +24,24 @@ const IMPORT = /^import .*\n/gm;
 const BLOCKS = PAGES.flatMap((page) => blocksOf(page, 'ts'));
 const SNIPPETS = BLOCKS.filter((block) => !FILE_HEADER.test(block));
 
+const OPEN_LOCK = `
+import { RedisLock } from 'pip-services4-redis-lock-node';
+
+export async function openLock(): Promise<RedisLock> {
+    const lock = new RedisLock('redis://localhost:6379');
+    await lock.open(null);
+    return lock;
+}
+`;
+
 /** Sends SIGTERM to an HTTP server that is streaming a response that never ends. */
 const RUN_HTTP_SERVER = `
 import { createServer, get } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { lockProvider } from './AppLock.js';
+import { openLock } from './openLock.js';
 import { closeServerOnSignal } from './closeServerOnSignal.js';
 
-void lockProvider.useFactory().then((lock) => {
+void openLock().then((lock) => {
     const server = createServer((_, response) => void response.write('data: 1\\n\\n'));
     closeServerOnSignal(server, () => lock.close(null), 100);
     server.listen(0, '127.0.0.1', () => {
@@ -43,11 +54,11 @@ void lockProvider.useFactory().then((lock) => {
 
 const RUN_HTTP_SERVER_UNDER_LOAD = `
 import { createServer } from 'node:http';
-import { lockProvider } from './AppLock.js';
+import { openLock } from './openLock.js';
 import { closeServerOnSignal } from './closeServerOnSignal.js';
 import { signalUnderLoad } from './keepAliveLoad.js';
 
-void lockProvider.useFactory().then((lock) => {
+void openLock().then((lock) => {
     const server = createServer();
     closeServerOnSignal(server, () => lock.close(null));
     return signalUnderLoad(server, lock);
@@ -58,12 +69,12 @@ void lockProvider.useFactory().then((lock) => {
 const RUN_HTTP_ENDPOINT_UNDER_LOAD = `
 import { Descriptor } from 'pip-services4-components-node';
 import type { HttpEndpoint } from 'pip-services4-http-node';
-import { lockProvider } from './AppLock.js';
+import { openLock } from './openLock.js';
 import { drainingHttpFactory } from './drainingHttpFactory.js';
 import { signalUnderLoad } from './keepAliveLoad.js';
 
 const endpoint: HttpEndpoint = drainingHttpFactory.create(Descriptor.fromString('pip-services:endpoint:http:default:1.0'));
-void lockProvider.useFactory().then(async (lock) => {
+void openLock().then(async (lock) => {
     await endpoint.open(null);
     process.on('SIGTERM', async () => {
         for (const component of [endpoint, endpoint, lock]) await component.close(null);
@@ -76,52 +87,14 @@ void lockProvider.useFactory().then(async (lock) => {
 /** The import of the `sleep` that stands in for a file's work. */
 const SLEEP_IMPORT = "import { setTimeout as sleep } from 'node:timers/promises';";
 
-/** Calls the hooks in the order of NestJS, whose scheduler still fires during `onModuleDestroy`. */
-const INTERRUPT_SCHEDULED_JOB = `
-import { lockProvider } from './AppLock.js';
-import { observeShutdown } from './interruptedWork.js';
-import { ReportJob } from './ReportJob.js';
-
-observeShutdown();
-void lockProvider.useFactory().then((lock) => {
-    const job = new ReportJob(lock);
-    const fire = () => job.sendReport().catch((error: Error) => console.log(error.message));
-    // The recipe ignores every signal after the first.
-    process.on('SIGTERM', () => undefined);
-    process.once('SIGTERM', async () => {
-        const destroyed = job.onModuleDestroy();
-        void fire();
-        await destroyed;
-        await lock.onApplicationShutdown();
-    });
-    return fire();
-});
-`;
-
-/** Breaks the connection of the NestJS provider's lock client, and then takes a lock. */
-const BREAK_CONNECTION = `
-import { subscribe } from 'node:diagnostics_channel';
-import { once } from 'node:events';
-import type { Socket } from 'node:net';
-import { lockProvider } from './AppLock.js';
-
-const sockets: Socket[] = [];
-subscribe('net.client.socket', (message) => sockets.push((message as { socket: Socket }).socket));
-void lockProvider.useFactory().then(async (lock) => {
-    await Promise.all(sockets.filter(({ destroyed }) => !destroyed).map((socket) => once(socket.destroy(), 'close')));
-    await lock.withLock(null, 'order:42', () => undefined);
-    await lock.onApplicationShutdown();
-});
-`;
-
 /** Precedes the Express recipe. */
 const INTERRUPT_ROUTE = `
 import { createServer } from 'node:http';
-import { lockProvider } from './AppLock.js';
+import { openLock } from './openLock.js';
 import { observeShutdown, sendRequest, sleep } from './interruptedWork.js';
 
 observeShutdown();
-const lock = await lockProvider.useFactory();
+const lock = await openLock();
 const payments = { refund: () => sleep().then(() => console.log('Refunded')) };
 const server = createServer();
 const app = {
@@ -141,14 +114,14 @@ process.on('exit', () => {
 
 /** Runs each snippet with a lock client of its own. */
 const RUN_SNIPPETS = `
-import { lockProvider } from './AppLock.js';
+import { openLock } from './openLock.js';
 ${SNIPPETS.map((_, index) => `import { run as run${index} } from './snippet${index}.js';`).join('\n')}
 
 async function main(): Promise<void> {
     for (const run of [${SNIPPETS.map((_, index) => `run${index}`).join(', ')}]) {
-        const lock = await lockProvider.useFactory();
+        const lock = await openLock();
         await run(lock);
-        await lock.onApplicationShutdown();
+        await lock.close(null);
     }
     console.log('All snippets have run.');
 }
@@ -195,14 +168,15 @@ suite('Packed package', function () {
         }
         for (const [index, snippet] of SNIPPETS.entries()) write(`snippet${index}.ts`, [snippetToModule(snippet)]);
         project.write('fixtures.ts', read('test/docs/fixtures.ts'));
+        write('openLock.ts', [OPEN_LOCK]);
         project.write('runSnippets.ts', RUN_SNIPPETS);
         project.write('runHttpServer.ts', RUN_HTTP_SERVER);
         project.write('keepAliveLoad.ts', read('test/docs/keepAliveLoad.ts'));
         project.write('loadHttpServer.ts', RUN_HTTP_SERVER_UNDER_LOAD);
         project.write('loadHttpEndpoint.ts', RUN_HTTP_ENDPOINT_UNDER_LOAD);
         project.write('interruptedWork.ts', read('test/docs/interruptedWork.ts'));
-        project.write('interruptScheduledJob.ts', INTERRUPT_SCHEDULED_JOB);
-        project.write('breakConnection.ts', BREAK_CONNECTION);
+        const nest = read('test/docs/nestApplication.mjs');
+        project.write('out/nest.mjs', nest.replace('// The recipe goes here.', recipeWith('useGlobalInterceptors')));
         const express = blocksOf('docs/shutdown.md', 'js').find((block) => block.includes('app.listen(3000)'));
         project.write('out/interruptRoute.mjs', `${INTERRUPT_ROUTE}${express}`);
     });
@@ -391,21 +365,36 @@ suite('Packed package', function () {
                 assert.strictEqual(output, 'Refunded\nClosing the lock\n');
             });
 
+            test('the NestJS recipe turns LOCK_TIMEOUT, and no other error, into a conflict', () => {
+                assert.includeMembers(project.node('out/nest.mjs', 'requests').split('\n'), [
+                    'busy: 409',
+                    'invalid: 500',
+                ]);
+            });
+
             test('the NestJS recipe logs an outage and its end, but not every lock', () => {
-                const output = project.node('out/breakConnection.js', '--log');
+                const output = project.node('out/nest.mjs', 'outage');
                 assert.match(output, /^warn RedisLock Lost the connection to Redis/m);
                 assert.match(output, /^log RedisLock Restored the connection to Redis/m);
                 assert.notInclude(output, 'Acquired lock');
             });
 
             test('the NestJS recipe finishes a scheduled job before it closes the lock, and starts no other', () => {
-                const output = project.node('out/interruptScheduledJob.js');
-                assert.strictEqual(output, 'The service is shutting down.\nSent the report\nClosing the lock\n');
+                const output = project.node('out/nest.mjs', 'job');
+                assert.strictEqual(
+                    output,
+                    [
+                        'error Scheduler The service is shutting down.',
+                        'Sent the report',
+                        'Closing the lock',
+                        'log RedisLock Closed the connection to Redis\n',
+                    ].join('\n'),
+                );
             });
 
             test('the NestJS recipe closes the lock although the job that it waits for fails', () => {
-                const lines = project.node('out/interruptScheduledJob.js', '--fail').split('\n');
-                assert.includeMembers(lines, ['The work failed.', 'Closing the lock']);
+                const lines = project.node('out/nest.mjs', 'job', '--fail').split('\n');
+                assert.includeMembers(lines, ['error Scheduler The work failed.', 'Closing the lock']);
             });
         });
     }

@@ -1,0 +1,75 @@
+/**
+ * A NestJS application with the recipe's providers. It plays the scenario that its first argument names, which ends
+ * with SIGTERM. package.test.ts copies this file next to the compiled recipes.
+ */
+import { subscribe } from 'node:diagnostics_channel';
+import { once } from 'node:events';
+import { Controller, Get, Module } from '@nestjs/common';
+import { NestFactory } from '@nestjs/core';
+import { ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { AppLock, lockProvider } from './AppLock.js';
+import { observeShutdown } from './interruptedWork.js';
+import { ReportJob } from './ReportJob.js';
+
+const sockets = [];
+subscribe('net.client.socket', ({ socket }) => sockets.push(socket));
+
+class Routes {
+    busy() {
+        return lock.acquire(null, 'busy', { timeout: 0 });
+    }
+
+    invalid() {
+        return lock.acquire(null, '');
+    }
+}
+Controller()(Routes);
+for (const name of ['busy', 'invalid']) Get(name)(Routes.prototype, name, { value: Routes.prototype[name] });
+
+class AppModule {
+    /** Leaves a timer running, so that the process ends only if the recipe ends it. */
+    onModuleInit() {
+        setInterval(() => undefined, 1000);
+    }
+}
+Module({ imports: [ScheduleModule.forRoot()], controllers: [Routes], providers: [lockProvider, ReportJob] })(AppModule);
+
+const app = await NestFactory.create(AppModule, { logger: false });
+// The recipe goes here.
+await app.listen(0, '127.0.0.1');
+
+const print =
+    (level) =>
+    (message, ...details) =>
+        console.log(level, details.at(-1), message.message ?? message);
+app.useLogger({ debug: print('debug'), log: print('log'), warn: print('warn'), error: print('error') });
+const lock = app.get(AppLock);
+const [job] = app.get(SchedulerRegistry).getCronJobs().values();
+// The time of day must not start the job.
+await job.stop();
+
+const scenarios = {
+    /** The job's work sends the signal, and the scheduler fires again while the shutdown waits for that work. */
+    async job() {
+        observeShutdown(() => job.fireOnTick());
+        await job.fireOnTick();
+    },
+
+    async outage() {
+        await Promise.all(
+            sockets.filter(({ destroyed }) => !destroyed).map((socket) => once(socket.destroy(), 'close')),
+        );
+        await lock.withLock(null, 'order:42', () => undefined);
+        process.kill(process.pid, 'SIGTERM');
+    },
+
+    async requests() {
+        await lock.acquire(null, 'busy');
+        for (const route of ['busy', 'invalid']) {
+            const { status } = await fetch(`${await app.getUrl()}/${route}`, { headers: { connection: 'close' } });
+            console.log(`${route}: ${status}`);
+        }
+        process.kill(process.pid, 'SIGTERM');
+    },
+};
+await scenarios[process.argv[2]]();
