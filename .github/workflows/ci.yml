@@ -102,7 +102,7 @@ jobs:
             # The tests replace these packages with stand-ins.
             - name: Compile examples/shop against the real packages
               run: |
-                  npm install --no-save pip-services4-data-node pip-services4-http-node pip-services4-rpc-node pg @types/pg @types/restify
+                  npm install --no-save pip-services4-data-node pip-services4-http-node pip-services4-rpc-node @types/restify
                   node node_modules/typescript/bin/tsc --project examples/shop --noEmit
 
     alerts:

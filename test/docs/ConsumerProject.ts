@@ -1,13 +1,15 @@
 import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { assert } from 'chai';
-import { FRAMEWORKS } from './frameworks';
 import { read, ROOT } from './pages';
 
 /** Just below the suite's timeout, which cannot interrupt a synchronous child process. */
 const PROCESS_TIMEOUT_MS = 590_000;
+
+/** The npm registry used for development lacks these packages. Each has a file in `stand-ins/`. */
+const STAND_INS = ['pip-services4-data-node', 'pip-services4-http-node', 'pip-services4-rpc-node'];
 
 /** What `npm pack --json` reports. */
 interface Tarball {
@@ -46,10 +48,12 @@ export class ConsumerProject {
         ]) {
             symlinkSync(join(ROOT, 'node_modules', name), this.path(`node_modules/${name}`));
         }
-        for (const [name, { code, types }] of Object.entries(FRAMEWORKS)) {
+        for (const name of STAND_INS) {
             this.write(`node_modules/${name}/package.json`, '{ "main": "index.js" }');
-            this.write(`node_modules/${name}/index.js`, code);
-            this.write(`node_modules/${name}/index.d.ts`, types);
+            for (const extension of ['js', 'd.ts']) {
+                const compiled = join(__dirname, 'stand-ins', `${name}.${extension}`);
+                copyFileSync(compiled, this.path(`node_modules/${name}/index.${extension}`));
+            }
         }
     }
 

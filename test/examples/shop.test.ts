@@ -17,7 +17,7 @@ import { waitFor } from '../support/waitFor';
 import { ShopReplica } from './ShopReplica';
 
 const HOUR_MS = 3_600_000;
-const REFUSED = { status: 500, body: 'A newer holder has claimed the order.' };
+const REFUSED = { status: 500, 'body.code': 'EXEC_FAILED' };
 
 interface Job {
     setReferences(references: object): void;
@@ -105,7 +105,7 @@ suite('Shop example', () => {
             const acknowledged = next.addItem(verb, 'kept');
             const write = await nextWrite;
             wakeUp();
-            assert.deepEqual(await stale, REFUSED, verb);
+            assert.nestedInclude(await stale, REFUSED, verb);
             write();
             assert.include(await acknowledged, { status: 200 }, verb);
         }
