@@ -45,6 +45,7 @@ export class ConsumerProject {
             '@types/pg',
             '@nestjs',
             'rxjs',
+            'express',
         ]) {
             symlinkSync(join(ROOT, 'node_modules', name), this.path(`node_modules/${name}`));
         }

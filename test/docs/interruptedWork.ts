@@ -31,10 +31,10 @@ export function observeShutdown(whileWaiting?: () => Promise<void>): void {
 }
 
 /** Starts a server, and sends it a request whose client leaves as soon as the work has begun. */
-export async function sendRequest(server: Server): Promise<void> {
+export async function sendRequest(server: Server, path: string): Promise<void> {
     await once(server.listen(0, '127.0.0.1'), 'listening');
     const { port } = server.address() as AddressInfo;
-    client = request({ host: '127.0.0.1', port, method: 'POST', agent: false });
+    client = request({ host: '127.0.0.1', port, path, method: 'POST', agent: false });
     client.on('error', () => undefined).end();
 }
 

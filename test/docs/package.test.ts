@@ -90,19 +90,19 @@ const SLEEP_IMPORT = "import { setTimeout as sleep } from 'node:timers/promises'
 /** Precedes the Express recipe. */
 const INTERRUPT_ROUTE = `
 import { createServer } from 'node:http';
+import express from 'express';
 import { openLock } from './openLock.js';
 import { observeShutdown, sendRequest, sleep } from './interruptedWork.js';
 
 observeShutdown();
 const lock = await openLock();
 const payments = { refund: () => sleep().then(() => console.log('Refunded')) };
-const server = createServer();
-const app = {
-    post: (_path, handler) => server.on('request', (_, response) => handler({ params: { id: 42 } }, response)),
-    listen() {
-        void sendRequest(server);
-        return server;
-    },
+const app = express();
+// The recipe's port may be taken.
+app.listen = () => {
+    const server = createServer(app);
+    void sendRequest(server, '/orders/42/refund');
+    return server;
 };
 `;
 
