@@ -6,7 +6,10 @@ import type { Database } from './Database.js';
 const PERIOD_MS = 60 * 60 * 1000;
 const TICK_MS = 5000;
 
-/** Runs once an hour, on whichever replica first finds that the hour has no record. */
+/**
+ * Runs once an hour, on whichever replica first finds that the hour has no record. The job checks no fencing token, so
+ * two runs can overlap if a replica loses its lock during a batch, for example when Redis restarts.
+ */
 export class ArchiveJob {
     declare private lock: RedisLock;
     declare private database: Database;

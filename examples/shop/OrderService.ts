@@ -4,7 +4,7 @@ import { RunningWork, type RedisLock } from 'pip-services4-redis-lock-node';
 import { Command, CommandSet } from 'pip-services4-rpc-node';
 import type { Database } from './Database.js';
 
-/** Outlasts both the grace period and the lock of a crashed replica, and fits into a shutdown. */
+/** Outlasts the lock of a crashed replica, and fits into a shutdown. */
 const TIMEOUT_MS = 15000;
 
 interface Order {
@@ -38,7 +38,8 @@ export class OrderService {
     }
 
     private addItem(context: IContext, id: string, item: string): Promise<Order> {
-        return this.lock.withLock(context, `order:${id}`, { timeout: TIMEOUT_MS }, async ({ fencingToken }) => {
+        const options = { ttl: 10000, timeout: TIMEOUT_MS };
+        return this.lock.withLock(context, `order:${id}`, options, async ({ fencingToken }) => {
             const order = await this.claim(id, fencingToken);
             order.items.push(item); // Your business rules go here.
             await this.save(order, fencingToken);

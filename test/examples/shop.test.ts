@@ -41,6 +41,7 @@ suite('Shop example', () => {
             job.replace(/TICK_MS = \d+/, 'TICK_MS = 50').replace(/sleep\(\d+/, 'sleep(0'),
         );
         project.write('shop/Database.ts', withLongPoolTimeouts(readCopy('Database.ts')));
+        project.write('shop/OrderService.ts', readCopy('OrderService.ts').replace(/ttl: \d+/, 'ttl: 600000'));
         project.node(join(ROOT, 'node_modules/typescript/bin/tsc'), '--project', 'shop');
         postgres = await startPostgres(readCopy('schema.sql'));
         redis = await RedisServer.startForSuite();
@@ -61,8 +62,7 @@ suite('Shop example', () => {
     function startReplica({ gracePeriod = 0, hasJob = false } = {}): Promise<ShopReplica> {
         const config = readCopy('config/shop.yml')
             .replace('host: localhost\n    port: 6379', `host: ${redis.host}\n    port: ${redis.port}`)
-            .replace(/ttl: \d+/, 'ttl: 600000')
-            .replace(/grace_period: \d+/, `grace_period: ${gracePeriod}`);
+            .replace(/.*:lock:redis:.*/, `$&\n  options: { ttl: 600000, grace_period: ${gracePeriod} }`);
         project.write('shop/test.yml', hasJob ? config : config.replace(/.*shop:job:.*/, ''));
         return ShopReplica.start(project.path('shop'), 'test.yml', postgres);
     }
