@@ -1,11 +1,11 @@
-import { Descriptor, type IContext, type IReferences } from 'pip-services4-components-node';
+import { Descriptor, type ConfigParams, type IContext, type IReferences } from 'pip-services4-components-node';
 import { ObjectSchema } from 'pip-services4-data-node';
 import { RunningWork, type RedisLock } from 'pip-services4-redis-lock-node';
 import { Command, CommandSet } from 'pip-services4-rpc-node';
 import type { Database } from './Database.js';
 
 /** Outlasts the lock of a crashed replica, and fits into a shutdown. */
-const TIMEOUT_MS = 15000;
+const DEFAULT_LOCK_TIMEOUT_MS = 15000;
 
 interface Order {
     id: string;
@@ -16,6 +16,11 @@ export class OrderService {
     declare private lock: RedisLock;
     declare private database: Database;
     private readonly work = new RunningWork();
+    private lockTimeout = DEFAULT_LOCK_TIMEOUT_MS;
+
+    configure(config: ConfigParams): void {
+        this.lockTimeout = config.getAsIntegerWithDefault('options.lock_timeout', this.lockTimeout);
+    }
 
     setReferences(references: IReferences): void {
         this.lock = references.getOneRequired(new Descriptor('*', 'lock', '*', '*', '1.0'));
@@ -38,7 +43,7 @@ export class OrderService {
     }
 
     private addItem(context: IContext, id: string, item: string): Promise<Order> {
-        const options = { ttl: 10000, timeout: TIMEOUT_MS };
+        const options = { ttl: 10000, timeout: this.lockTimeout };
         return this.lock.withLock(context, `order:${id}`, options, async ({ fencingToken }) => {
             const order = await this.claim(id, fencingToken);
             order.items.push(item); // Your business rules go here.

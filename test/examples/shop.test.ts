@@ -59,10 +59,11 @@ suite('Shop example', () => {
     }
 
     /** Its locks never expire during a test, and by default it does not matter how long Redis has been up. */
-    function startReplica({ gracePeriod = 0, hasJob = false } = {}): Promise<ShopReplica> {
+    function startReplica({ gracePeriod = 0, hasJob = false, lockTimeout = 600_000 } = {}): Promise<ShopReplica> {
         const config = readCopy('config/shop.yml')
             .replace('host: localhost\n    port: 6379', `host: ${redis.host}\n    port: ${redis.port}`)
-            .replace(/.*:lock:redis:.*/, `$&\n  options: { ttl: 600000, grace_period: ${gracePeriod} }`);
+            .replace(/.*:lock:redis:.*/, `$&\n  options: { ttl: 600000, grace_period: ${gracePeriod} }`)
+            .replace(/.*shop:service:.*/, `$&\n  options: { lock_timeout: ${lockTimeout} }`);
         project.write('shop/test.yml', hasJob ? config : config.replace(/.*shop:job:.*/, ''));
         return ShopReplica.start(project.path('shop'), 'test.yml', postgres);
     }
@@ -110,6 +111,14 @@ suite('Shop example', () => {
             assert.include(await acknowledged, { status: 200 }, verb);
         }
         assert.deepEqual(await orders(), { INSERT: ['kept'], UPDATE: ['kept'] });
+    });
+
+    test('waits for a busy order only as long as its configuration says', async () => {
+        const replica = await startReplica({ lockTimeout: 0 });
+        await redis.client.set('order:42', 'another holder');
+        const reply = await replica.addItem('42', 'tea');
+        assert.nestedInclude(reply, { status: 409, 'body.code': 'LOCK_TIMEOUT' });
+        assert.match(JSON.stringify(reply.body), /\b0 ms/);
     });
 
     test("stores the request's trace id with the lock, or else a new one", async () => {
