@@ -1,3 +1,4 @@
+import { ConflictException } from 'pip-services4-commons-node';
 import { Descriptor, type ConfigParams, type IContext, type IReferences } from 'pip-services4-components-node';
 import { ObjectSchema } from 'pip-services4-data-node';
 import { RunningWork, type RedisLock } from 'pip-services4-redis-lock-node';
@@ -10,6 +11,11 @@ const DEFAULT_LOCK_TIMEOUT_MS = 15000;
 interface Order {
     id: string;
     items: string[];
+}
+
+/** The client may retry after this error. `LOCK_LOST` can follow the save, where a retry adds the item twice. */
+function notSavedError(): Error {
+    return new ConflictException(undefined, 'ORDER_NOT_SAVED', 'A newer holder has claimed the order.');
 }
 
 export class OrderService {
@@ -60,7 +66,7 @@ export class OrderService {
              RETURNING id, items`,
             [id, fencingToken],
         );
-        if (order === undefined) throw new Error('A newer holder has claimed the order.');
+        if (order === undefined) throw notSavedError();
         return order;
     }
 
@@ -70,6 +76,6 @@ export class OrderService {
             'UPDATE orders SET items = $3 WHERE id = $1 AND fencing_token = $2 RETURNING id',
             [order.id, fencingToken, order.items],
         );
-        if (saved.length === 0) throw new Error('A newer holder has claimed the order.');
+        if (saved.length === 0) throw notSavedError();
     }
 }

@@ -17,7 +17,7 @@ import { waitFor } from '../support/waitFor';
 import { ShopReplica } from './ShopReplica';
 
 const HOUR_MS = 3_600_000;
-const REFUSED = { status: 500, 'body.code': 'EXEC_FAILED' };
+const REFUSED = { status: 409, 'body.code': 'ORDER_NOT_SAVED' };
 
 interface Job {
     setReferences(references: object): void;
@@ -111,6 +111,17 @@ suite('Shop example', () => {
             assert.include(await acknowledged, { status: 200 }, verb);
         }
         assert.deepEqual(await orders(), { INSERT: ['kept'], UPDATE: ['kept'] });
+    });
+
+    test('answers with another code if it has lost its lock but saved the item', async () => {
+        const replica = await startReplica();
+        const write = replica.delayNext('UPDATE');
+        const reply = replica.addItem('42', 'tea');
+        const proceed = await write;
+        await redis.client.del('order:42');
+        proceed();
+        assert.nestedInclude(await reply, { 'body.code': 'LOCK_LOST' });
+        assert.deepEqual(await orders(), { 42: ['tea'] });
     });
 
     test('waits for a busy order only as long as its configuration says', async () => {
