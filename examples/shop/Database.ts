@@ -8,7 +8,12 @@ export class Database {
     configure(config: ConfigParams): void {
         const connectionString = config.getAsString('connection.uri');
         // Without the timeouts, a query that hangs would keep its lock, because withLock goes on renewing it.
-        this.pool = new Pool({ connectionString, connectionTimeoutMillis: 5000, query_timeout: 5000 });
+        this.pool = new Pool({
+            connectionString,
+            connectionTimeoutMillis: 5000,
+            statement_timeout: 5000, // PostgreSQL cancels the statement. Allow for your longest one.
+            query_timeout: 6000, // Keep it higher, because it frees the lock without cancelling the statement.
+        });
         // Without a listener, a broken connection crashes the process.
         this.pool.on('error', (error) => console.error('Lost a database connection:', error.message));
     }

@@ -132,6 +132,11 @@ suite('The periodic job recipe', () => {
         assert.deepEqual(await outcome(), { runs: 2, hours: [1, 3], errors: [] });
     });
 
+    test('lets the server cancel a statement before the client gives up on it and frees the lock', () => {
+        const { options } = first.pool;
+        assert.isBelow(options.statement_timeout || Infinity, options.query_timeout ?? 0);
+    });
+
     test("listens for the pool's error event, which would crash the process", () => {
         assert.doesNotThrow(() => first.pool.emit('error', failure));
     });

@@ -6,7 +6,8 @@ import { setImmediate } from 'node:timers/promises';
 import { compileFunction } from 'node:vm';
 import type { PGlite } from '@electric-sql/pglite';
 import { assert } from 'chai';
-import type { Descriptor } from 'pip-services4-components-node';
+import type { Pool } from 'pg';
+import { ConfigParams, type Descriptor, type IConfigurable } from 'pip-services4-components-node';
 import { ConsumerProject } from '../docs/ConsumerProject';
 import { blocksOf, PAGES, read, ROOT } from '../docs/pages';
 import { openLock } from '../support/locks';
@@ -174,6 +175,16 @@ suite('Shop example', () => {
         const replica = await startReplica({ hasJob: true });
         await replica.waitForOutput('Archived batch 3');
         await waitFor(async () => (await recordedHours()).length > 0);
+    });
+
+    test('lets the server cancel a statement before the client gives up on it and frees the lock', () => {
+        const { Database } = require(project.path('shop/obj/Database.js')) as {
+            Database: new () => IConfigurable & { pool: Pool };
+        };
+        const database = new Database();
+        database.configure(new ConfigParams());
+        const { options } = database.pool;
+        assert.isBelow(options.statement_timeout || Infinity, options.query_timeout ?? 0);
     });
 
     suite('job', () => {
