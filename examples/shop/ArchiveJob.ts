@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Descriptor, FixedRateTimer, type IReferences } from 'pip-services4-components-node';
+import { Descriptor, type IReferences } from 'pip-services4-components-node';
 import { RunningWork, type RedisLock } from 'pip-services4-redis-lock-node';
 import type { Database } from './Database.js';
 
@@ -14,7 +14,7 @@ export class ArchiveJob {
     declare private lock: RedisLock;
     declare private database: Database;
     private readonly work = new RunningWork();
-    private readonly timer = new FixedRateTimer(() => this.tick(), TICK_MS);
+    private timer?: NodeJS.Timeout;
     private isClosing = false;
 
     setReferences(references: IReferences): void {
@@ -23,18 +23,24 @@ export class ArchiveJob {
     }
 
     async open(): Promise<void> {
-        this.timer.start();
+        this.scheduleTick();
     }
 
     async close(): Promise<void> {
-        this.timer.stop();
+        clearTimeout(this.timer);
         this.isClosing = true;
         await this.work.close();
     }
 
-    /** The timer does not handle a rejected promise, which would end the process. */
-    private tick(): Promise<void> {
-        return this.work.run(() => this.archiveIfDue()).catch(console.error);
+    private scheduleTick(): void {
+        this.timer = setTimeout(() => void this.tick(), TICK_MS);
+    }
+
+    private async tick(): Promise<void> {
+        // The timer does not handle a rejected promise, which would end the process.
+        await this.work.run(() => this.archiveIfDue()).catch(console.error);
+        // At a fixed rate, a replica whose job keeps failing could hold the lock at every tick of the others.
+        if (!this.isClosing) this.scheduleTick();
     }
 
     private async archiveIfDue(): Promise<void> {

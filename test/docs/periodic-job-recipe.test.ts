@@ -4,6 +4,7 @@ import { assert } from 'chai';
 import type { Pool } from 'pg';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
+import { ManualTimer } from '../support/ManualTimer';
 import { POSTGRES_START_TIMEOUT_MS, servePostgres, startPostgres, withLongPoolTimeouts } from '../support/postgres';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
@@ -14,8 +15,7 @@ const HOUR_MS = 3_600_000;
 
 interface Replica {
     readonly pool: Pool;
-    /** Fires the timer unless it has been stopped, and resolves when that tick has ended. */
-    tick(): Promise<void>;
+    readonly timer: ManualTimer;
     stop(): Promise<void>;
 }
 
@@ -35,7 +35,7 @@ suite('The periodic job recipe', () => {
     let late: Replica;
 
     async function startReplica(clockOffsetMs: number): Promise<Replica> {
-        let onTick: (() => Promise<void>) | undefined;
+        const timer = new ManualTimer();
         const send = async (): Promise<void> => {
             runs++;
             await duringJob();
@@ -46,8 +46,7 @@ suite('The periodic job recipe', () => {
             process: { env: { POSTGRES_URI: postgresUri } },
             reports: { send },
             console: { error: (error: unknown) => errors.push(error) },
-            setInterval: (callback: typeof onTick) => (onTick = callback),
-            clearInterval: () => (onTick = undefined),
+            ...timer.globals,
             Date: class extends Date {
                 static override now = (): number => now + clockOffsetMs;
             },
@@ -61,11 +60,11 @@ suite('The periodic job recipe', () => {
                 return query(sql, values);
             },
         });
-        return { pool, tick: async () => onTick?.(), stop };
+        return { pool, timer, stop };
     }
 
     async function tickInTurn(): Promise<void> {
-        for (const replica of [first, second, late]) await replica.tick();
+        for (const replica of [first, second, late]) await replica.timer.tick();
     }
 
     /** `hours` lists the recorded periods, in hours since 1970. */
@@ -105,7 +104,7 @@ suite('The periodic job recipe', () => {
     test('holds the lock from before it reads the record until it has written it', async () => {
         const locked: string[] = [];
         beforeStatement = async (verb) => (await redis.client.exists('report')) && locked.push(verb);
-        await first.tick();
+        await first.timer.tick();
         assert.deepEqual(locked, ['SELECT', 'INSERT']);
     });
 
@@ -141,15 +140,31 @@ suite('The periodic job recipe', () => {
         assert.doesNotThrow(() => first.pool.emit('error', failure));
     });
 
+    test('counts its pause from the end of a tick, so that a failing replica leaves the others a turn', async () => {
+        let wasSetDuringJob: boolean | undefined;
+        duringJob = () => {
+            wasSetDuringJob = first.timer.isSet;
+            throw failure;
+        };
+        await first.timer.tick();
+        assert.isFalse(wasSetDuringJob);
+    });
+
+    test('starts no tick after a shutdown between two ticks', async () => {
+        await first.timer.tick();
+        await first.stop();
+        assert.isFalse(first.timer.isSet);
+    });
+
     test('waits for the job and its record at shutdown, and stops ticking', async () => {
         let finishJob: ((value?: unknown) => void) | undefined;
         duringJob = () => new Promise((resolve) => (finishJob = resolve));
-        void first.tick();
+        first.timer.fire();
         await waitFor(() => finishJob);
         const stopped = first.stop();
-        await first.tick();
         finishJob?.();
         await stopped;
+        assert.isFalse(first.timer.isSet);
         assert.deepEqual(await outcome(), { runs: 1, hours: [1], errors: [] });
     });
 });

@@ -12,6 +12,7 @@ import { ConsumerProject } from '../docs/ConsumerProject';
 import { blocksOf, PAGES, read, ROOT } from '../docs/pages';
 import { openLock } from '../support/locks';
 import { waitForWaiters } from '../support/lockState';
+import { ManualTimer } from '../support/ManualTimer';
 import { POSTGRES_START_TIMEOUT_MS, startPostgres, withLongPoolTimeouts } from '../support/postgres';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
@@ -193,19 +194,14 @@ suite('Shop example', () => {
         let duringBatch: () => unknown;
 
         /** Loads the job with a clock, a timer and batches that the test controls. */
-        async function openJob(): Promise<{ job: Job; tick: () => Promise<unknown> }> {
-            let onTick: (() => Promise<unknown>) | undefined;
-            class FixedRateTimer {
-                constructor(readonly callback: typeof onTick) {}
-                start = (): unknown => (onTick = this.callback);
-                stop = (): unknown => (onTick = undefined);
-            }
+        async function openJob(): Promise<{ job: Job; timer: ManualTimer }> {
+            const timer = new ManualTimer();
             const load = createRequire(project.path('shop/obj/ArchiveJob.js'));
             const replacements: Record<string, object> = {
                 'node:timers/promises': { setTimeout: async () => duringBatch() },
-                'pip-services4-components-node': { ...load('pip-services4-components-node'), FixedRateTimer },
             };
             const scope = {
+                ...timer.globals,
                 exports: {} as { ArchiveJob: new () => Job },
                 require: (name: string): unknown => replacements[name] ?? load(name),
                 console: { log: (line: string) => log.push(line), error: (error: unknown) => log.push(error) },
@@ -225,7 +221,7 @@ suite('Shop example', () => {
                 getOneRequired: (locator: Descriptor) => (locator.getType() === 'lock' ? lock : database),
             });
             await job.open();
-            return { job, tick: async () => onTick?.() };
+            return { job, timer };
         }
 
         setup(() => {
@@ -238,7 +234,7 @@ suite('Shop example', () => {
             duringBatch = () => (now += 60_000);
             for (const minute of [70, 90, 179]) {
                 now = minute * 60_000;
-                for (const { tick } of replicas) await tick();
+                for (const { timer } of replicas) await timer.tick();
             }
             const run = [1, 2, 3].map((batch) => `Archived batch ${batch}`);
             assert.deepEqual(log, [...run, ...run, ...run]);
@@ -249,30 +245,49 @@ suite('Shop example', () => {
             const [first, second] = await Promise.all([openJob(), openJob()]);
             duringBatch = () => {
                 duringBatch = () => undefined;
-                return second.tick();
+                return second.timer.tick();
             };
-            await first.tick();
+            await first.timer.tick();
             assert.lengthOf(log, 3);
         });
 
         test('stops ticking when it closes, and waits for the current batch, which leaves no record', async () => {
-            const { job, tick } = await openJob();
+            const { job, timer } = await openJob();
             duringBatch = () => {
                 void job.close().then(() => log.push('closed'));
                 return setImmediate();
             };
-            await tick();
+            timer.fire();
             await waitFor(() => log.includes('closed'));
-            await tick();
+            await setImmediate();
+            assert.isFalse(timer.isSet);
             assert.deepEqual(log, ['Archived batch 1', 'closed']);
             assert.deepEqual(await redis.client.keys('*'), []);
             assert.deepEqual(await recordedHours(), []);
         });
 
+        test('starts no tick after it has closed between two ticks', async () => {
+            const { job, timer } = await openJob();
+            await timer.tick();
+            await job.close();
+            assert.isFalse(timer.isSet);
+        });
+
+        test('counts its pause from the end of a tick, so that a failing replica leaves the others a turn', async () => {
+            const { timer } = await openJob();
+            let wasSetDuringBatch: boolean | undefined;
+            duringBatch = () => {
+                wasSetDuringBatch = timer.isSet;
+                throw new Error('The batch failed.');
+            };
+            await timer.tick();
+            assert.isFalse(wasSetDuringBatch);
+        });
+
         test('logs the error of a tick, and records nothing', async () => {
             const failure = new Error('The batch failed.');
             duringBatch = () => Promise.reject(failure);
-            await (await openJob()).tick();
+            await (await openJob()).timer.tick();
             assert.deepEqual(log, [failure]);
             assert.deepEqual(await recordedHours(), []);
         });

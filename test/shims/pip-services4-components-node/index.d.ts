@@ -5,7 +5,6 @@ export {
     ConfigParams,
     DependencyResolver,
     Descriptor,
-    FixedRateTimer,
     IConfigurable,
     IReconfigurable,
     IParameterized,

@@ -73,7 +73,6 @@ exports.ContextResolver = ContextResolver;
 exports.DefaultContextFactory = components3.DefaultInfoFactory;
 
 // exec
-exports.FixedRateTimer = commons3.FixedRateTimer;
 exports.Parameters = commons3.Parameters;
 
 // refer
