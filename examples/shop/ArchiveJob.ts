@@ -38,7 +38,9 @@ export class ArchiveJob {
 
     private async tick(): Promise<void> {
         // The timer does not handle a rejected promise, which would end the process.
-        await this.work.run(() => this.archiveIfDue()).catch(console.error);
+        await this.work
+            .run(() => this.archiveIfDue())
+            .catch((error) => console.error('The archive job failed:', error.message || error.code));
         // At a fixed rate, a replica whose job keeps failing could hold the lock at every tick of the others.
         if (!this.isClosing) this.scheduleTick();
     }

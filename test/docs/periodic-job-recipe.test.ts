@@ -1,4 +1,5 @@
 /** Runs the periodic job as printed, on pg, PGlite and three replicas whose clocks and ticks the test controls. */
+import { format } from 'node:util';
 import type { PGlite } from '@electric-sql/pglite';
 import { assert } from 'chai';
 import type { Pool } from 'pg';
@@ -20,6 +21,7 @@ interface Replica {
 }
 
 const failure = new Error('The step failed.');
+const FAILURE_LINE = 'The report failed: The step failed.';
 
 suite('The periodic job recipe', () => {
     let redis: RedisServer;
@@ -45,7 +47,7 @@ suite('The periodic job recipe', () => {
             lock: await openLock(redis.settings),
             process: { env: { POSTGRES_URI: postgresUri } },
             reports: { send },
-            console: { error: (error: unknown) => errors.push(error) },
+            console: { error: (...args: unknown[]) => errors.push(format(...args)) },
             ...timer.globals,
             Date: class extends Date {
                 static override now = (): number => now + clockOffsetMs;
@@ -111,13 +113,13 @@ suite('The periodic job recipe', () => {
     test('logs a job that throws, and repeats it at the next tick', async () => {
         duringJob = () => runs === 1 && Promise.reject(failure);
         await tickInTurn();
-        assert.deepEqual(await outcome(), { runs: 2, hours: [1], errors: [failure] });
+        assert.deepEqual(await outcome(), { runs: 2, hours: [1], errors: [FAILURE_LINE] });
     });
 
     test('repeats a job whose record was not written, as the recipe warns', async () => {
         beforeStatement = (verb) => verb === 'INSERT' && runs === 1 && Promise.reject(failure);
         await tickInTurn();
-        assert.deepEqual(await outcome(), { runs: 2, hours: [1], errors: [failure] });
+        assert.deepEqual(await outcome(), { runs: 2, hours: [1], errors: [FAILURE_LINE] });
     });
 
     test('records the period in which a long job has started, and skips a period that passes during the job', async () => {

@@ -3,6 +3,7 @@ import { cpSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
+import { format } from 'node:util';
 import { compileFunction } from 'node:vm';
 import type { PGlite } from '@electric-sql/pglite';
 import { assert } from 'chai';
@@ -204,7 +205,10 @@ suite('Shop example', () => {
                 ...timer.globals,
                 exports: {} as { ArchiveJob: new () => Job },
                 require: (name: string): unknown => replacements[name] ?? load(name),
-                console: { log: (line: string) => log.push(line), error: (error: unknown) => log.push(error) },
+                console: {
+                    log: (line: string) => log.push(line),
+                    error: (...args: unknown[]) => log.push(format(...args)),
+                },
                 Date: class extends Date {
                     static override now = (): number => now;
                 },
@@ -284,11 +288,11 @@ suite('Shop example', () => {
             assert.isFalse(wasSetDuringBatch);
         });
 
-        test('logs the error of a tick, and records nothing', async () => {
+        test('logs the error of a tick in one line, and records nothing', async () => {
             const failure = new Error('The batch failed.');
             duringBatch = () => Promise.reject(failure);
             await (await openJob()).timer.tick();
-            assert.deepEqual(log, [failure]);
+            assert.deepEqual(log, ['The archive job failed: The batch failed.']);
             assert.deepEqual(await recordedHours(), []);
         });
     });
