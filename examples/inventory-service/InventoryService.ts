@@ -50,13 +50,14 @@ export class InventoryService implements IConfigurable, IReferenceable {
         const key = `stock:${sku}`;
         await this.#lock.acquireLock(context, key, this.#lockTtl, LOCK_TIMEOUT_MS);
         try {
-            // acquireLock does not renew the lock, so cancel the work well before the lock expires.
+            // acquireLock does not renew the lock, so give up on a read that leaves too little time to write.
             const signal = AbortSignal.timeout(Math.floor(this.#lockTtl / 2));
             const stock = await this.#warehouse.getStock(context, sku, signal);
             if (stock <= 0) {
                 throw new ConflictException(ContextResolver.getTraceId(context), 'SOLD_OUT', `${sku} is sold out.`);
             }
-            await this.#warehouse.setStock(context, sku, stock - 1, signal);
+            // The warehouse can still apply a write that we have aborted, so wait for as long as the lock can last.
+            await this.#warehouse.setStock(context, sku, stock - 1, AbortSignal.timeout(this.#lockTtl));
             return stock - 1;
         } finally {
             await this.#lock.releaseLock(context, key);

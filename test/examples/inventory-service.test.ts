@@ -1,9 +1,14 @@
+import { once } from 'node:events';
+import { mock } from 'node:test';
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
+import { ConfigParams, Context, Descriptor, References } from 'pip-services4-components-node';
 import { Deployment, type DeploymentOptions } from '../../examples/demo/Deployment';
 import { SKU, type Replica } from '../../examples/demo/Replica';
 import { Sale } from '../../examples/demo/Sale';
 import { drawTimeline } from '../../examples/demo/timeline';
+import { InventoryService } from '../../examples/inventory-service/InventoryService';
+import { WarehouseClient } from '../../examples/inventory-service/WarehouseClient';
 import { afterTest } from '../support/hooks';
 import { waitFor } from '../support/waitFor';
 import { connectSilently } from './connectSilently';
@@ -75,6 +80,20 @@ suite('Inventory service example', () => {
         assert.deepEqual(await replica.order(), { status: 409, code: 'LOCK_TIMEOUT' });
         resume();
         await firstOrder;
+    });
+
+    test('does not give up on a write, and free its lock, at the deadline of the read', async () => {
+        afterTest(() => mock.restoreAll());
+        const read = mock.method(WarehouseClient.prototype, 'getStock', async () => 1);
+        const write = mock.method(WarehouseClient.prototype, 'setStock', async () => undefined);
+        const lock = { acquireLock: () => undefined, releaseLock: () => undefined };
+        const service = new InventoryService();
+        service.configure(ConfigParams.fromTuples('options.lock_ttl', 20));
+        service.setReferences(References.fromTuples(new Descriptor('test', 'lock', 'null', 'default', '1.0'), lock));
+        // The order involves no I/O, so it ends before any timer fires.
+        await service.placeOrder(Context.fromTraceId('test'), SKU);
+        await once(read.mock.calls[0]?.arguments[2] ?? assert.fail(), 'abort');
+        assert.isFalse(write.mock.calls[0]?.arguments[3]?.aborted);
     });
 
     suite('graceful shutdown', () => {
