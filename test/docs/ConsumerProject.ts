@@ -62,14 +62,14 @@ export class ConsumerProject {
         writeFileSync(this.path(name), text);
     }
 
-    /** Compiles all TypeScript files, and the package's declarations, into `out/`. */
-    compile(compiler: 'typescript' | 'typescript5', type: 'commonjs' | 'module'): void {
+    /** Compiles the TypeScript files that are not excluded, and the package's declarations, into `out/`. */
+    compile(compiler: 'typescript' | 'typescript5', type: 'commonjs' | 'module', exclude: readonly string[]): void {
         const module = type === 'module' ? 'nodenext' : 'commonjs';
         const options = { module, target: 'es2020', lib: ['es2020'], types: ['node'], strict: true, outDir: 'out' };
         // NestJS finds a constructor's dependencies through the metadata of these decorators.
         const decorators = { experimentalDecorators: true, emitDecoratorMetadata: true };
         this.write('package.json', JSON.stringify({ type }));
-        this.write('tsconfig.json', JSON.stringify({ compilerOptions: { ...options, ...decorators } }));
+        this.write('tsconfig.json', JSON.stringify({ compilerOptions: { ...options, ...decorators }, exclude }));
         this.node(join(ROOT, 'node_modules', compiler, 'bin', 'tsc'));
     }
 
