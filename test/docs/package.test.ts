@@ -297,8 +297,15 @@ suite('Packed package', function () {
 
     /** These files of the shop need the declarations of pg, which TypeScript 5.4 rejects. */
     const USING_PG = ['shop.ts', 'ArchiveJob.ts', 'Database.ts', 'OrderService.ts'];
+    /** The declarations of NestJS and RxJS take TypeScript 5.4 several seconds to check. */
+    const USING_NEST = ['AppLock.ts', 'ReportJob.ts'];
     const TOOLCHAINS = [
-        { title: 'with TypeScript 5.4 as CommonJS', compiler: 'typescript5', type: 'commonjs', exclude: USING_PG },
+        {
+            title: 'with TypeScript 5.4 as CommonJS',
+            compiler: 'typescript5',
+            type: 'commonjs',
+            exclude: [...USING_PG, ...USING_NEST],
+        },
         { title: 'with TypeScript 7 as ES modules', compiler: 'typescript', type: 'module', exclude: [] },
     ] as const;
     for (const { title, compiler, type, exclude } of TOOLCHAINS) {
