@@ -57,7 +57,7 @@ suite('redis-lock doctor', () => {
                 'ok clock',
                 'ok eviction',
                 'warning restart',
-                'Fix: Set',
+                'Fix: If',
                 'ok failover',
             ],
         );
@@ -269,7 +269,7 @@ suite('redis-lock doctor', () => {
         const { primary } = await ReplicatedPair.start();
         assert.match(
             report(await diagnose({ uri: uriOf(primary) }), 'failover'),
-            /^warning: .*Set options.replicas to the number of replicas /,
+            /^warning: .*set options.replicas to the number of replicas /,
         );
     });
 

@@ -8,8 +8,8 @@ import type { Observations, PrimaryObservation } from './observe';
 
 /** Begins each advice to set `options.grace_period` or `options.replicas`, which many services do not need. */
 const IF_NEEDED =
-    'You need another option only if some work checks no fencing token, and a second holder is worse than a pause ' +
-    '(see docs/guarantees.md#which-option-to-set). In that case,';
+    'If some work checks no fencing token, and a second holder is worse than a pause ' +
+    '(see docs/guarantees.md#which-option-to-set),';
 
 const FORMER_PRIMARY_DEFINITION =
     'A former primary is a server that has already been the primary since it last started.';
@@ -105,7 +105,7 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     if (connected === undefined) {
         return warning(
             `${address} does not report its replicas through INFO, so the effect of a failover is unknown.`,
-            `${IF_NEEDED} set options.replicas to the number of replicas, if the server can fail over. ${REPLICAS_CAVEATS}`,
+            `${IF_NEEDED} set options.replicas to the server's number of replicas. ${REPLICAS_CAVEATS}`,
         );
     }
 

@@ -20,7 +20,7 @@ function judge(name: string, options: Settings, ...infos: readonly Record<string
 const withReplicas = (count: number): Record<string, string> => ({ connected_slaves: String(count) });
 const REDLOCK = { 'options.topology': 'redlock' };
 const SENTINEL = { 'options.topology': 'sentinel', 'options.sentinel_name': 'locks' };
-const CONDITION = /only if some work checks no fencing token, and a second holder is worse than a pause/;
+const CONDITION = /If some work checks no fencing token, and a second holder is worse than a pause/;
 
 suite('Doctor checks', () => {
     test('an eviction policy without a memory limit is only a warning', () => {
