@@ -27,7 +27,8 @@
   {{/if}}
   options:
     # acquireLock waits for at most retries × retry_timeout, here 5 s. A shutdown lets each request finish, so this
-    # wait and the work, which may take half of lock_ttl, must together fit into the 25 s that the container allows.
+    # wait and the work must together fit into the 25 s that the container allows. If a write hangs for longer, the
+    # process exits, and leaves the lock to expire.
     retry_timeout: 100
     retries: 50
 
