@@ -10,7 +10,7 @@ import { withoutBlankValues } from '../config/connectionConfig';
 import { UsageError } from './exitCodes';
 
 const LOCK = new Descriptor('*', 'lock', 'redis', '*', '*');
-const STATIC_DISCOVERY = new Descriptor('*', 'discovery', 'static', '*', '*');
+const STATIC_DISCOVERY = new Descriptor('pip-services', 'discovery', 'static', '*', '*');
 const MEMORY_DISCOVERY = new Descriptor('*', 'discovery', 'memory', '*', '*');
 const MEMORY_CREDENTIAL_STORE = new Descriptor('*', 'credential-store', 'memory', '*', '*');
 
