@@ -465,9 +465,19 @@ suite('redis-lock run', () => {
                     await assertDiesWithRun(cli, leader);
                 });
 
-                test('kills the process groups that a worker starts meanwhile', async () => {
-                    // The worker's input ends when the script's own group has been killed.
+                test('does not let the last step of a pipeline take its truncated input for complete', async () => {
                     const script = 'sleep 1000 | timeout 1h bash -c "$WORKER"';
+                    const worker = 'echo "worker $$ "; read; echo committed';
+                    const { cli, key, leader } = await startSession('pipeline', script, worker);
+                    await waitForRenewal(key);
+                    await assertDiesWithRun(cli, leader);
+                    assert.notInclude((await cli.result()).stdout, 'committed');
+                });
+
+                test('kills the process groups that a worker starts meanwhile', async () => {
+                    // Node.js closes the input of a child that has died, so the worker starts forking when run dies.
+                    // The older processes delay the watchdog's search on its way to the worker.
+                    const script = 'for i in $(seq 100); do sleep 1000 & done; timeout 1h bash -c "$WORKER"; echo end';
                     const worker = 'set -m; echo "worker $$ "; read; for i in {1..100}; do sleep 1000 & done';
                     const { cli, key, leader } = await startSession('forking', script, worker);
                     await waitForRenewal(key);
