@@ -19,7 +19,7 @@ export interface ContainerConfig {
     /** The parameters of the Redis lock component. */
     readonly config: ConfigParams;
     /**
-     * The file's discovery services of the kinds `static` and `memory`, and its credential stores of the kind `memory`.
+     * The file's `StaticDiscovery` components, and its discovery services and credential stores of the kind `memory`.
      * Any other kind is left out, because its implementation is part of the application and is not available to the
      * command line.
      */
