@@ -261,7 +261,8 @@ suite('Packed package', function () {
         for (const stream of [child.stdout, child.stderr]) {
             stream.on('data', (chunk: Buffer) => {
                 output += chunk.toString();
-                if (!child.killed && /Container \S+ started/.test(output)) child.kill('SIGINT');
+                // Without a connection, nothing keeps a container alive, and a signal would race with its exit.
+                if (!child.killed && /Connected to Redis.*Container \S+ started/s.test(output)) child.kill('SIGINT');
             });
         }
         assert.deepEqual(await once(child, 'close'), [0, null], output);
