@@ -11,12 +11,20 @@ const PROCESS_TIMEOUT_MS = 590_000;
 /** The npm registry used for development lacks these packages. Each has a file in `stand-ins/`. */
 const STAND_INS = ['pip-services4-data-node', 'pip-services4-http-node', 'pip-services4-rpc-node'];
 
-/** What `npm pack --json` reports. */
+/** What `npm pack --json` reports about a package. */
 interface Tarball {
     readonly name: string;
     readonly filename: string;
     readonly unpackedSize: number;
     readonly files: readonly { readonly path: string }[];
+}
+
+/** Packs the package, as it was last built, into a directory. */
+export function pack(directory: string): Tarball {
+    const args = ['pack', '--ignore-scripts', '--json', '--pack-destination', directory];
+    // The report is an array up to npm 11, and an object with a property for each package in npm 12.
+    const report = JSON.parse(execFileSync('npm', args, { cwd: ROOT, encoding: 'utf8' })) as Record<string, Tarball>;
+    return Object.values(report)[0] ?? assert.fail('npm has packed nothing.');
 }
 
 /** A temporary application that has installed the packed package. Its other dependencies are links or stand-ins. */
@@ -25,8 +33,7 @@ export class ConsumerProject {
     readonly #directory = mkdtempSync(join(tmpdir(), 'docs-consumer-'));
 
     constructor() {
-        const pack = ['pack', '--ignore-scripts', '--json', '--pack-destination', this.#directory];
-        [this.tarball] = JSON.parse(execFileSync('npm', pack, { cwd: ROOT, encoding: 'utf8' })) as [Tarball];
+        this.tarball = pack(this.#directory);
         const target = this.path(`node_modules/${this.tarball.name}`);
         mkdirSync(target);
         execFileSync('tar', ['xzf', this.path(this.tarball.filename), '-C', target, '--strip-components=1']);
