@@ -182,8 +182,9 @@ suite('Packed package', function () {
     });
 
     suiteTeardown(async () => {
-        await server.stop();
-        project.remove();
+        // A setup that has failed has not created everything.
+        await server?.stop();
+        project?.remove();
     });
 
     test('contains the code, the declarations and the documentation, and nothing else', () => {

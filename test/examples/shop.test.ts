@@ -51,8 +51,9 @@ suite('Shop example', () => {
     });
 
     suiteTeardown(async () => {
-        await Promise.all([redis.stop(), postgres.close()]);
-        project.remove();
+        // A setup that has failed has not created everything.
+        await Promise.all([redis?.stop(), postgres?.close()]);
+        project?.remove();
     });
 
     setup(() => Promise.all([redis.client.flushall(), postgres.exec('TRUNCATE orders, completed_runs')]));
