@@ -5,6 +5,7 @@ import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symli
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { assert } from 'chai';
+import { CPU_BOUND_TIMEOUT_MS } from '../support/cpuBound';
 import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
 import { ConsumerProject } from './ConsumerProject';
@@ -140,8 +141,7 @@ function snippetToModule(snippet: string): string {
 }
 
 suite('Packed package', function () {
-    // The compilers are CPU-bound, and take minutes on an overloaded machine.
-    this.timeout(600_000);
+    this.timeout(CPU_BOUND_TIMEOUT_MS);
 
     let project: ConsumerProject;
     let server: RedisServer;

@@ -3,10 +3,11 @@ import { format } from 'node:util';
 import type { PGlite } from '@electric-sql/pglite';
 import { assert } from 'chai';
 import type { Pool } from 'pg';
+import { CPU_BOUND_TIMEOUT_MS } from '../support/cpuBound';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
 import { ManualTimer } from '../support/ManualTimer';
-import { POSTGRES_START_TIMEOUT_MS, servePostgres, startPostgres, withLongPoolTimeouts } from '../support/postgres';
+import { servePostgres, startPostgres, withLongPoolTimeouts } from '../support/postgres';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 import { blocksOf } from './pages';
@@ -77,7 +78,7 @@ suite('The periodic job recipe', () => {
     }
 
     suiteSetup(async function () {
-        this.timeout(POSTGRES_START_TIMEOUT_MS);
+        this.timeout(CPU_BOUND_TIMEOUT_MS);
         const schema = blocksOf('docs/recipes.md', 'sql').find((block) => block.includes('completed_runs'));
         postgres = await startPostgres(schema ?? assert.fail('The recipe has no table.'));
     });

@@ -5,10 +5,11 @@ import { Pool, type PoolClient } from 'pg';
 import type { RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { assertRejects } from '../support/assertRejects';
+import { CPU_BOUND_TIMEOUT_MS } from '../support/cpuBound';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
 import { isLocked } from '../support/lockState';
-import { POSTGRES_START_TIMEOUT_MS, servePostgres, startPostgres } from '../support/postgres';
+import { servePostgres, startPostgres } from '../support/postgres';
 import { recipeWith, runRecipe } from './runRecipe';
 
 const KEY = 'account:7';
@@ -44,7 +45,7 @@ suite('The transaction recipe', () => {
     }
 
     suiteSetup(async function () {
-        this.timeout(POSTGRES_START_TIMEOUT_MS);
+        this.timeout(CPU_BOUND_TIMEOUT_MS);
         postgres = await startPostgres('CREATE TABLE accounts (id integer, balance integer)');
     });
 

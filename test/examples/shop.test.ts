@@ -11,10 +11,11 @@ import type { Pool } from 'pg';
 import { ConfigParams, type Descriptor, type IConfigurable } from 'pip-services4-components-node';
 import { ConsumerProject } from '../docs/ConsumerProject';
 import { blocksOf, PAGES, read, ROOT } from '../docs/pages';
+import { CPU_BOUND_TIMEOUT_MS } from '../support/cpuBound';
 import { openLock } from '../support/locks';
 import { waitForWaiters } from '../support/lockState';
 import { ManualTimer } from '../support/ManualTimer';
-import { POSTGRES_START_TIMEOUT_MS, startPostgres, withLongPoolTimeouts } from '../support/postgres';
+import { startPostgres, withLongPoolTimeouts } from '../support/postgres';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 import { ShopReplica } from './ShopReplica';
@@ -34,7 +35,7 @@ suite('Shop example', () => {
     let redis: RedisServer;
 
     suiteSetup(async function () {
-        this.timeout(POSTGRES_START_TIMEOUT_MS);
+        this.timeout(CPU_BOUND_TIMEOUT_MS);
         project = new ConsumerProject();
         const packed = project.path(`node_modules/${project.tarball.name}/examples/shop`);
         cpSync(packed, project.path('shop'), { recursive: true });

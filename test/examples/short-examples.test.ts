@@ -2,6 +2,7 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { assert } from 'chai';
+import { CPU_BOUND_TIMEOUT_MS } from '../support/cpuBound';
 import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
 
@@ -65,8 +66,7 @@ suite('Short examples', () => {
     });
 
     test('fencing-postgres rejects the stale write', async function () {
-        // Starting PostgreSQL is CPU-bound, and takes minutes on an overloaded machine.
-        this.timeout(600_000);
+        this.timeout(CPU_BOUND_TIMEOUT_MS);
         // Optimizing PostgreSQL's WebAssembly costs more CPU time than the example itself.
         assert.deepEqual(await outputOf('fencing-postgres', '--liftoff-only'), [
             'Write "shipped": accepted',

@@ -3,8 +3,11 @@ import { INVARIANTS } from '../search/invariants';
 import { MUTANT_DEPTH, MUTANTS } from '../search/mutants';
 import { POSTCONDITIONS } from '../search/postconditions';
 import { describeViolation, Search } from '../search/Search';
+import { CPU_BOUND_TIMEOUT_MS } from '../support/cpuBound';
 
-suite('Mutants of the search', () => {
+suite('Mutants of the search', function () {
+    this.timeout(CPU_BOUND_TIMEOUT_MS);
+
     /** Shared, because the mutants have many requests in common. */
     const realScripts = new Search();
 

@@ -1,10 +1,10 @@
 import { assert } from 'chai';
 import { MUTANTS } from '../simulation/mutants';
 import { simulate } from '../simulation/simulate';
+import { CPU_BOUND_TIMEOUT_MS } from '../support/cpuBound';
 
 suite('Mutants of the simulation', function () {
-    // These tests are CPU-bound and take minutes on a busy machine.
-    this.timeout(600_000);
+    this.timeout(CPU_BOUND_TIMEOUT_MS);
 
     const names = Object.keys(MUTANTS);
     let results: string[];

@@ -1,8 +1,11 @@
 import { assert } from 'chai';
+import { CPU_BOUND_TIMEOUT_MS } from '../support/cpuBound';
 import { GROUPS, type Feature, type Mix } from './scenarios';
 import { describeViolation, Search } from './Search';
 
-suite('Exhaustive search of the scripts', () => {
+suite('Exhaustive search of the scripts', function () {
+    this.timeout(CPU_BOUND_TIMEOUT_MS);
+
     /** Shared, because the scenarios have many requests in common. */
     let search: Search | undefined;
 

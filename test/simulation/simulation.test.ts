@@ -1,9 +1,9 @@
 import { assert } from 'chai';
+import { CPU_BOUND_TIMEOUT_MS } from '../support/cpuBound';
 import { simulate } from './simulate';
 
 suite('Simulation', function () {
-    // These tests are CPU-bound and take minutes on a busy machine.
-    this.timeout(600_000);
+    this.timeout(CPU_BOUND_TIMEOUT_MS);
 
     test('finds no violation in the lock', () => {
         assert.match(

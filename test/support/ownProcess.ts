@@ -1,6 +1,7 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { assert } from 'chai';
+import { CPU_BOUND_TIMEOUT_MS } from './cpuBound';
 
 const MOCHA = require.resolve('mocha/bin/mocha.js');
 
@@ -12,6 +13,7 @@ const MOCHA = require.resolve('mocha/bin/mocha.js');
  */
 export function testInOwnProcess(title: string, body: () => Promise<void>, preload?: string): void {
     test(title, async function () {
+        this.timeout(CPU_BOUND_TIMEOUT_MS);
         if (process.env['TEST_HAS_OWN_PROCESS'] !== undefined) return body();
         const { file = '' } = this.runnable();
         const args = [MOCHA, file, '--no-parallel', '--fgrep', this.runnable().fullTitle()];

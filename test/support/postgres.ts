@@ -7,9 +7,6 @@ import { afterTest } from './hooks';
 /** Creating a database takes five times as long as loading one, so the first is saved until the next build. */
 const EMPTY_DATABASE = join(__dirname, 'empty-database.tar');
 
-/** Starting PostgreSQL is CPU-bound, and takes minutes on an overloaded machine. */
-export const POSTGRES_START_TIMEOUT_MS = 600_000;
-
 /** Starts PostgreSQL in this process, with the tables of `schema`. The suite must close it. */
 export async function startPostgres(schema: string): Promise<PGlite> {
     const isSaved = existsSync(EMPTY_DATABASE);

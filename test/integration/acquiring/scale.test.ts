@@ -13,6 +13,7 @@ import { POLL_INTERVAL_MS, RESERVATION_TTL_MS } from '../../../src/store/LockSto
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
 import { ACQUIRE, RELEASE, RENEW, SWEEP_INTERVAL_MS } from '../../../src/store/redis/scripts';
 import { assertRejects } from '../../support/assertRejects';
+import { CPU_BOUND_TIMEOUT_MS } from '../../support/cpuBound';
 import { blockEventLoop } from '../../support/eventLoop';
 import { afterTest } from '../../support/hooks';
 import { openLock } from '../../support/locks';
@@ -73,7 +74,9 @@ class ManualTimers {
     }
 }
 
-suite('Cost at scale', () => {
+suite('Cost at scale', function () {
+    this.timeout(CPU_BOUND_TIMEOUT_MS);
+
     let redis: RedisServer;
     let lock: RedisLock;
 

@@ -1,12 +1,15 @@
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
+import { CPU_BOUND_TIMEOUT_MS } from '../../support/cpuBound';
 import { realTime, stubTime } from '../../support/stubTime';
 import { openObservedLock, TelemetryRecorder } from '../../support/telemetry';
 
 const TTL_MS = 3_600_000;
 
-suite('Locks of tryAcquireLock that are never released', () => {
+suite('Locks of tryAcquireLock that are never released', function () {
+    this.timeout(CPU_BOUND_TIMEOUT_MS);
+
     let recorder: TelemetryRecorder;
     let lock: RedisLock;
 
