@@ -5,6 +5,10 @@
 const { readdirSync } = require('node:fs');
 const { sep } = require('node:path');
 
+// These tests connect only to local servers. With this variable, Node.js parses all trusted certificates at the start
+// of each process, and the tests start hundreds of processes.
+delete process.env.NODE_EXTRA_CA_CERTS;
+
 /**
  * The workers take the files in this order. The slow ones start first, so that none of them runs on alone at the end.
  * A file goes with the longest prefix that it matches.
