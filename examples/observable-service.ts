@@ -15,7 +15,7 @@ import { context, metrics, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import { PrometheusExporter } from '@opentelemetry/exporter-prometheus';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
-import { BasicTracerProvider, ConsoleSpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base';
+import { ConsoleSpanExporter, SimpleSpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace';
 import { isLockError, isTransientError, RedisLock, RunningWork } from 'pip-services4-redis-lock-node';
 import { openTelemetry } from 'pip-services4-redis-lock-node/opentelemetry';
 
@@ -26,9 +26,9 @@ const REPORT_TIMEOUT_MS = Math.min(400, REPORT_INTERVAL_MS / 6);
 
 // Any setup of the OpenTelemetry SDK will do, such as NodeSDK with an OTLP exporter.
 const prometheus = new PrometheusExporter({ preventServerStart: true });
-const spanProcessors = [new SimpleSpanProcessor(new ConsoleSpanExporter())];
+const spanProcessors = [new SimpleSpanProcessor({ exporter: new ConsoleSpanExporter() })];
 metrics.setGlobalMeterProvider(new MeterProvider({ readers: [prometheus] }));
-trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors }));
+trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors }));
 context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
 
 // The client connects at its first call, so the service starts even while Redis is down.

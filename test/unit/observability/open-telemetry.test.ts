@@ -2,12 +2,7 @@ import { context, metrics, SpanStatusCode, trace } from '@opentelemetry/api';
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks';
 import { PrometheusExporter, PrometheusSerializer } from '@opentelemetry/exporter-prometheus';
 import { MeterProvider } from '@opentelemetry/sdk-metrics';
-import {
-    BasicTracerProvider,
-    InMemorySpanExporter,
-    SimpleSpanProcessor,
-    type ReadableSpan,
-} from '@opentelemetry/sdk-trace-base';
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider, type ReadableSpan } from '@opentelemetry/sdk-trace';
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
 import { openTelemetry, type OpenTelemetryOptions } from '../../../src/observability/openTelemetry';
@@ -45,7 +40,9 @@ suite('OpenTelemetry', () => {
         removeListener = lock.addListener(openTelemetry());
         spans = new InMemorySpanExporter();
         reader = new PrometheusExporter({ preventServerStart: true });
-        trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spans)] }));
+        trace.setGlobalTracerProvider(
+            new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter: spans })] }),
+        );
         metrics.setGlobalMeterProvider(new MeterProvider({ readers: [reader] }));
         context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
         afterTest(() => [trace, metrics, context].map((api) => api.disable()));
@@ -197,7 +194,9 @@ suite('OpenTelemetry', () => {
             new InMemorySpanExporter(),
             new PrometheusExporter({ preventServerStart: true }),
         ];
-        const tracerProvider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(ownSpans)] });
+        const tracerProvider = new TracerProvider({
+            spanProcessors: [new SimpleSpanProcessor({ exporter: ownSpans })],
+        });
         lock.addListener(openTelemetry({ tracerProvider, meterProvider: new MeterProvider({ readers: [ownReader] }) }));
         await lock.acquire(null, 'key');
         assert.lengthOf(ownSpans.getFinishedSpans(), 1);
