@@ -5,6 +5,7 @@ import { pipeline } from 'node:stream';
 import type { PGlite } from '@electric-sql/pglite';
 import { afterTest } from '../support/hooks';
 import { servePostgres } from '../support/postgres';
+import type { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 
 /** Prints a line when a component begins to wait for its work, and when the lock begins to close. */
@@ -59,10 +60,17 @@ export class ShopReplica {
     }
 
     /** Starts a replica from the compiled folder. It is killed after the test. */
-    static async start(folder: string, config: string, postgres: PGlite): Promise<ShopReplica> {
+    static async start(folder: string, config: string, postgres: PGlite, redis: RedisServer): Promise<ShopReplica> {
         const delays = new Map<string, () => Promise<void>>();
         const uri = await startProxy(await servePostgres(postgres), async (verb) => delays.get(verb)?.());
-        const env = { ...process.env, POSTGRES_URI: uri, REDIS_PASS: '', NODE_V8_COVERAGE: '' };
+        const env = {
+            ...process.env,
+            POSTGRES_URI: uri,
+            REDIS_SERVICE_HOST: redis.host,
+            REDIS_SERVICE_PORT: String(redis.port),
+            REDIS_PASS: '',
+            NODE_V8_COVERAGE: '',
+        };
         const args = ['--eval', REPORT_SHUTDOWN, '--', 'shop', '--config', config];
         const replica = new ShopReplica(spawn(process.execPath, args, { cwd: folder, env }), delays);
         afterTest(() => replica.signal('SIGKILL') && replica.exited);

@@ -8,7 +8,8 @@ import { compileFunction } from 'node:vm';
 import type { PGlite } from '@electric-sql/pglite';
 import { assert } from 'chai';
 import type { Pool } from 'pg';
-import { ConfigParams, type Descriptor, type IConfigurable } from 'pip-services4-components-node';
+import { ConfigParams, Context, type Descriptor, type IConfigurable } from 'pip-services4-components-node';
+import { YamlConfigReader } from 'pip-services4-config-node';
 import { ConsumerProject } from '../docs/ConsumerProject';
 import { blocksOf, PAGES, read, ROOT } from '../docs/pages';
 import { CPU_BOUND_TIMEOUT_MS } from '../support/cpuBound';
@@ -66,11 +67,10 @@ suite('Shop example', () => {
     /** Its locks never expire during a test, and by default it does not matter how long Redis has been up. */
     function startReplica({ gracePeriod = 0, hasJob = false, lockTimeout = 600_000 } = {}): Promise<ShopReplica> {
         const config = readCopy('config/shop.yml')
-            .replace('host: localhost\n    port: 6379', `host: ${redis.host}\n    port: ${redis.port}`)
             .replace(/.*:lock:redis:.*/, `$&\n  options: { ttl: 600000, grace_period: ${gracePeriod} }`)
             .replace(/.*shop:service:.*/, `$&\n  options: { lock_timeout: ${lockTimeout} }`);
         project.write('shop/test.yml', hasJob ? config : config.replace(/.*shop:job:.*/, ''));
-        return ShopReplica.start(project.path('shop'), 'test.yml', postgres);
+        return ShopReplica.start(project.path('shop'), 'test.yml', postgres, redis);
     }
 
     async function orders(): Promise<object> {
@@ -173,6 +173,23 @@ suite('Shop example', () => {
         await waitFor(() => /grace.period/.test(replica.output));
         replica.signal('SIGTERM');
         assert.deepEqual(await replica.exited, [0, null]);
+    });
+
+    test('takes its addresses from the environment, and uses localhost by default', () => {
+        const addressesWith = (env: object): string[] => {
+            const config = YamlConfigReader.readConfig(
+                new Context(),
+                project.path('shop/config/shop.yml'),
+                ConfigParams.fromValue(env),
+            );
+            return config
+                .getKeys()
+                .filter((name) => /\.(host|port)$/.test(name))
+                .map((name) => config.getAsString(name));
+        };
+        assert.deepEqual(addressesWith({}), ['localhost', '6379', 'localhost', '8080']);
+        const env = { REDIS_SERVICE_HOST: 'redis', REDIS_SERVICE_PORT: '6380', HTTP_HOST: '0.0.0.0', HTTP_PORT: '80' };
+        assert.deepEqual(addressesWith(env), Object.values(env));
     });
 
     test('runs its job and records the run', async () => {

@@ -2,8 +2,8 @@
 
 - descriptor: "pip-services:discovery:static:default:1.0"
   redis:
-    host: localhost
-    port: 6379
+    host: {{REDIS_SERVICE_HOST}}{{#unless REDIS_SERVICE_HOST}}localhost{{/unless}}
+    port: {{REDIS_SERVICE_PORT}}{{#unless REDIS_SERVICE_PORT}}6379{{/unless}}
 
 - descriptor: "pip-services:credential-store:memory:default:1.0"
   redis:
@@ -31,5 +31,5 @@
 - descriptor: "pip-services:endpoint:http:default:1.0"
   connection:
     protocol: http
-    host: localhost
+    host: {{HTTP_HOST}}{{#unless HTTP_HOST}}localhost{{/unless}}
     port: {{HTTP_PORT}}{{#unless HTTP_PORT}}8080{{/unless}}
