@@ -4,6 +4,7 @@ import { GracefulProcessContainer } from 'pip-services4-redis-lock-node/containe
 import { ArchiveJob } from './ArchiveJob.js';
 import { Database } from './Database.js';
 import { drainingHttpFactory } from './drainingHttpFactory.js';
+import { HealthController } from './HealthController.js';
 import { OrderController } from './OrderController.js';
 import { OrderService } from './OrderService.js';
 
@@ -12,6 +13,7 @@ factory.registerAsType(new Descriptor('shop', 'database', 'postgres', '*', '1.0'
 factory.registerAsType(new Descriptor('shop', 'service', '*', '*', '1.0'), OrderService);
 factory.registerAsType(new Descriptor('shop', 'job', 'archive', '*', '1.0'), ArchiveJob);
 factory.registerAsType(new Descriptor('shop', 'controller', 'http', '*', '1.0'), OrderController);
+factory.registerAsType(new Descriptor('shop', 'health-controller', 'http', '*', '1.0'), HealthController);
 
 const container = new GracefulProcessContainer('shop');
 container.addFactory(factory);

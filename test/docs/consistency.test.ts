@@ -81,6 +81,7 @@ suite('Documentation', () => {
             'service',
             'job',
             'controller',
+            'health-controller',
             'endpoint',
         ];
         const blocks = PAGES.flatMap((page) => blocksOf(page, 'yaml'));

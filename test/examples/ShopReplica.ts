@@ -21,7 +21,7 @@ for (const { name, prototype } of [RedisLock, RunningWork]) {
 require('./obj/shop.js');
 `;
 
-interface Reply {
+export interface Reply {
     readonly status: number;
     readonly body: unknown;
 }
@@ -78,6 +78,11 @@ export class ShopReplica {
         return replica;
     }
 
+    get url(): string {
+        const [, port] = /Listening on (\d+)/.exec(this.output) ?? [];
+        return `http://127.0.0.1:${port}`;
+    }
+
     signal(name: NodeJS.Signals): boolean {
         return this.#process.kill(name);
     }
@@ -89,9 +94,8 @@ export class ShopReplica {
     }
 
     async addItem(id: string, item: string, options: RequestInit = {}): Promise<Reply> {
-        const [, port] = /Listening on (\d+)/.exec(this.output) ?? [];
         const request = { ...options, method: 'POST', body: JSON.stringify({ id, item }) };
-        const response = await fetch(`http://127.0.0.1:${port}/orders/add_item`, request);
+        const response = await fetch(`${this.url}/orders/add_item`, request);
         return { status: response.status, body: await response.json() };
     }
 

@@ -19,7 +19,7 @@ import { ManualTimer } from '../support/ManualTimer';
 import { startPostgres, withLongPoolTimeouts } from '../support/postgres';
 import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
-import { ShopReplica } from './ShopReplica';
+import { ShopReplica, type Reply } from './ShopReplica';
 
 const HOUR_MS = 3_600_000;
 const REFUSED = { status: 409, 'body.code': 'ORDER_NOT_SAVED' };
@@ -173,6 +173,19 @@ suite('Shop example', () => {
         await waitFor(() => /grace.period/.test(replica.output));
         replica.signal('SIGTERM');
         assert.deepEqual(await replica.exited, [0, null]);
+    });
+
+    test('stays live but is not ready while Redis hangs, and reveals no address', async () => {
+        const replica = await startReplica();
+        const probe = async (path: string): Promise<Reply> => {
+            const response = await fetch(replica.url + path);
+            return { status: response.status, body: await response.text() };
+        };
+        redis.pause();
+        assert.deepEqual(await probe('/ready'), { status: 503, body: '' });
+        assert.deepEqual(await probe('/live'), { status: 200, body: '' });
+        redis.resume();
+        await waitFor(async () => (await probe('/ready')).status, 200);
     });
 
     test('takes its addresses from the environment, and uses localhost by default', () => {

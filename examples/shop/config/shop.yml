@@ -28,6 +28,8 @@
 
 - descriptor: "shop:controller:http:default:1.0"
 
+- descriptor: "shop:health-controller:http:default:1.0"
+
 - descriptor: "pip-services:endpoint:http:default:1.0"
   connection:
     protocol: http

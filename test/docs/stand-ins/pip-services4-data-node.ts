@@ -1,6 +1,8 @@
-/** Stands in for the toolkit's schema, and validates nothing. */
+/** Stands in for the toolkit's schemas, and validates nothing. */
 export class ObjectSchema {
     withRequiredProperty(_name: string): this {
         return this;
     }
 }
+
+export { ObjectSchema as Schema };
