@@ -35,7 +35,8 @@ function positionOf(file) {
 const files = readdirSync('obj/test', { recursive: true })
     .map((file) => file.replaceAll(sep, '/'))
     // The mutants test the checkers rather than the lock, and run with `npm run test:mutants`.
-    .filter((file) => file.endsWith('.test.js') && !file.startsWith('mutants/'))
+    // The instructions need a registry, and run with `npm run test:instructions`.
+    .filter((file) => file.endsWith('.test.js') && !/^(mutants|instructions)\//.test(file))
     .sort((a, b) => positionOf(a) - positionOf(b) || a.localeCompare(b));
 
 module.exports = {
