@@ -99,11 +99,9 @@ jobs:
                   npm ls pip-services4-components-node pip-services4-config-node pip-services4-container-node
             - run: npm run build
             - run: npm run test:compiled
-            # The tests replace these packages with stand-ins.
-            - name: Compile examples/shop against the real packages
-              run: |
-                  npm install --no-save pip-services4-data-node pip-services4-http-node pip-services4-rpc-node @types/restify
-                  node node_modules/typescript/bin/tsc --project examples/shop --noEmit
+
+    instructions:
+        uses: ./.github/workflows/instructions.yml
 
     alerts:
         runs-on: ubuntu-latest

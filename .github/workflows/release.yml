@@ -31,9 +31,12 @@ jobs:
                   name: package
                   path: '*.tgz'
 
+    instructions:
+        uses: ./.github/workflows/instructions.yml
+
     # Only this job can publish. It installs no dependencies, so none of their code runs with that permission.
     publish:
-        needs: test
+        needs: [test, instructions]
         runs-on: ubuntu-latest
         timeout-minutes: 10
         environment: npm
