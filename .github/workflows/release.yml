@@ -49,11 +49,5 @@ jobs:
             - uses: actions/download-artifact@v7
               with:
                   name: package
-            - name: Publish with provenance
-              env:
-                  # Needed only until this workflow is the package's trusted publisher.
-                  NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
-              run: |
-                  registry=$(npm config get registry)
-                  npm config set "${registry#*:}:_authToken=$NPM_TOKEN"
-                  npm publish ./*.tgz --provenance --access public
+            # npm authenticates this job as the package's trusted publisher, which needs npm 11.5.1 or later.
+            - run: npm publish ./*.tgz --provenance --access public
