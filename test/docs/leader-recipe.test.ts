@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
-import type { Election, Lease, RedisLock } from '../../src';
+import type { Lease, RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
@@ -51,90 +51,92 @@ suite('The leader election recipe', () => {
 });
 
 suite('The recipe for several loops', () => {
-    const KEY = 'background-jobs';
-    let lock: RedisLock;
-    let errors: string[];
-    /** What the recipe itself has logged, and whether the slow job had ended by then. */
-    let logged: { error: unknown; isLate: boolean }[];
-    let holdersAtEnd: number | undefined;
+    let redis: RedisServer;
 
-    setup(async () => {
-        lock = await openLock((await RedisServer.start()).settings);
-        [errors, logged, holdersAtEnd] = [[], [], undefined];
-        lock.setLogger({ info: () => undefined, warn: () => undefined, error: (message) => errors.push(message) });
-    });
+    setup(async () => (redis = await RedisServer.start()));
 
-    /** Runs `otherJob` beside a slow job, which ends only some time after it has been told to stop. */
-    async function campaign(otherJob: Job, endSlowJob?: Job): Promise<Election> {
-        const slowJob: Job = async (signal) => {
-            await once(signal, 'abort');
-            // A release that did not wait for the job would precede the second request on this connection.
-            await lock.inspect(null, KEY);
-            holdersAtEnd ??= (await lock.inspect(null, KEY)).holders.length;
-            await endSlowJob?.(signal);
-        };
-        const workers = { scheduler: { runDueJobs: slowJob }, outbox: { runDueJobs: otherJob } };
-        const log = (_: string, error: unknown): number => logged.push({ error, isLate: holdersAtEnd !== undefined });
-        const scope = { ...workers, lock, context: null, sleep, console: { error: log } };
-        return (await runRecipe(`${recipeWith(KEY)} return election;`, scope)) as Election;
+    /** Runs the recipe's `open` part on a new client, and returns its `close` part. */
+    async function openReplica(schedulerJob: Job, outboxJob: Job): Promise<() => Promise<void>> {
+        const [open, close = ''] = recipeWith('scheduler, outbox').split('// In its close():');
+        const workers = { scheduler: { runDueJobs: schedulerJob }, outbox: { runDueJobs: outboxJob } };
+        const scope = { ...workers, lock: await openLock(redis.settings), context: null };
+        return (await runRecipe(`${open} return async () => { ${close} };`, scope)) as () => Promise<void>;
     }
 
-    test("holds the lock until the end of one loop's job, if the leader resigns while the other loop sleeps", async () => {
-        const election = await campaign(() => Promise.resolve());
-        await waitFor(() => election.isLeader);
-        await election.resign();
-        assert.deepEqual({ holdersAtEnd, errors, logged }, { holdersAtEnd: 1, errors: [], logged: [] });
-    });
+    const fail: Job = () => Promise.reject(new Error('The provider is down.'));
 
-    test('logs the error of a job that fails while the leader resigns', async () => {
-        const error = new Error('The job failed.');
-        const election = await campaign(
-            () => Promise.resolve(),
-            () => Promise.reject(error),
-        );
-        await waitFor(() => election.isLeader);
-        await election.resign();
+    test("lets one loop's job run on while the other loop fails on every replica", async () => {
+        const signals: AbortSignal[] = [];
+        const failedReplicas = new Set<number>();
+        const longJob: Job = async (signal) => {
+            signals.push(signal);
+            await once(signal, 'abort');
+        };
+        for (const replica of [1, 2, 3]) {
+            await openReplica(longJob, (signal) => fail(signal).finally(() => failedReplicas.add(replica)));
+        }
+        await waitFor(() => failedReplicas.size === 3 && signals.length > 0);
         assert.deepEqual(
-            logged.map((entry) => entry.error),
-            [error],
+            signals.map(({ aborted }) => aborted),
+            [false],
         );
     });
 
-    test('logs an error before the slow job has ended, and not again when that job rethrows it', async () => {
-        const error = new Error('The job failed.');
-        const election = await campaign(
-            async () => {
-                if (errors.length === 0) throw error;
-            },
-            async (signal) => signal.throwIfAborted(),
-        );
-        await waitFor(() => errors.length > 0);
-        await election.resign();
-        assert.deepEqual(logged, [{ error, isLate: false }]);
+    test('moves a failing loop to the replica on which it works', async () => {
+        let deliveries = 0;
+        const deliver: Job = async () => void deliveries++;
+        for (const outboxJob of [fail, fail, deliver]) await openReplica(() => Promise.resolve(), outboxJob);
+        await waitFor(() => deliveries > 0);
     });
 
-    test('stops the other loop and waits for it, and then reports the error of a loop that has died', async () => {
-        const election = await campaign(() => Promise.reject(new Error('The job failed.')));
-        await waitFor(() => errors.length > 0);
-        await election.resign();
+    test('waits for the jobs of both loops when it closes, and frees their keys', async () => {
+        let runningJobs = 0;
+        const slowJob: Job = async (signal) => {
+            runningJobs++;
+            await once(signal, 'abort');
+            await redis.client.ping();
+            runningJobs--;
+        };
+        const close = await openReplica(slowJob, slowJob);
+        await waitFor(() => runningJobs, 2);
+        await close();
+        assert.strictEqual(runningJobs, 0);
+        assert.strictEqual(await redis.client.exists('scheduler', 'outbox'), 0);
+    });
+});
+
+suite('The form for concurrent tasks', () => {
+    test('holds the lock until a slow task has ended, and then throws the error of the other', async () => {
+        const lock = await openLock((await RedisServer.start()).settings);
+        const failure = new Error('The refund failed.');
+        let holdersAtEnd: number | undefined;
+        const cancel = async (): Promise<void> => {
+            // A release that did not wait for the task would precede the second request on this connection.
+            await lock.inspect(null, 'order:42');
+            holdersAtEnd = (await lock.inspect(null, 'order:42')).holders.length;
+        };
+        const scope = { lock, context: null, orders: { cancel }, payments: { refund: () => Promise.reject(failure) } };
+        assert.strictEqual(await runRecipe(recipeWith('const tasks'), scope).catch((error: unknown) => error), failure);
         assert.strictEqual(holdersAtEnd, 1);
-        assert.include(errors[0], 'The job failed.');
     });
 });
 
 suite('A leader that is paused past its lease while it sleeps', () => {
-    for (const key of ['scheduler', 'background-jobs']) {
-        test(`starts no further job in the recipe for "${key}"`, async () => {
+    for (const [recipe, text, terms] of [
+        ['one loop', "campaign(context, 'scheduler'", 'election'],
+        ['several loops', 'scheduler, outbox', 'Promise.all(elections)'],
+    ] as const) {
+        test(`starts no further job in the recipe for ${recipe}`, async () => {
             let pausedMs = 0;
             stubTime({ monotonicNow: () => realTime.monotonicNow() + pausedMs });
-            const lease = await (await openLock({}, new MemoryStore())).acquire(null, key);
+            const lease = await (await openLock({}, new MemoryStore())).acquire(null, 'scheduler');
             const worker = { runDueJobs: async () => assert.strictEqual(pausedMs, 0, 'A job started after the pause') };
             const campaign = (_context: null, _key: string, lead: (lease: Lease) => unknown) => lead(lease);
             // The sleep ends before the lease's own timer runs, as it does if it was due first.
             const pause = async (): Promise<void> => void (pausedMs += lease.ttl);
-            const [open] = recipeWith(`campaign(context, '${key}'`).split('// In its close():');
+            const [open] = recipeWith(text).split('// In its close():');
             const scope = { lock: { campaign }, context: null, sleep: pause, scheduler: worker, outbox: worker };
-            await runRecipe(`${open} await election;`, scope);
+            await runRecipe(`${open} await ${terms};`, scope);
             assert.isFalse(lease.isHeld());
         });
     }

@@ -3,7 +3,7 @@ import { assert } from 'chai';
 import { importsOf, load, withoutImports } from './imports';
 import { blocksOf } from './pages';
 
-const RECIPE_PAGES = ['docs/recipes.md', 'docs/shutdown.md', 'docs/migration.md'];
+const RECIPE_PAGES = ['docs/recipes.md', 'docs/shutdown.md', 'docs/migration.md', 'docs/api.md'];
 
 /** Returns the recipe that contains a text, without its `export` keywords. It must have no types. */
 export function recipeWith(text: string): string {

@@ -12,8 +12,9 @@ export type Cleanup = () => unknown;
  *
  * Write the callback in one of two ways:
  *
- * - Keep working until `lease.signal` aborts. If you run several loops, wait for all of them, even after one has
- *   thrown. A plain `Promise.all` does not wait: see "Run several loops" in docs/recipes.md.
+ * - Keep working until `lease.signal` aborts. Give each endless loop its own election: see "Run several loops" in
+ *   docs/recipes.md. If one job has concurrent tasks, wait for all of them, even after one has thrown. A plain
+ *   `Promise.all` does not wait.
  * - If the work cannot fail once it has started, start it, and return a {@link Cleanup} function that stops it. A
  *   callback that throws must first stop what it has started, because it has returned no cleanup. If a step of the start
  *   can fail, catch its error, stop the work, and rethrow the error.
