@@ -12,7 +12,7 @@ import { isLocked, waitForWaiters } from '../support/lockState';
 import { RedisServer } from '../support/RedisServer';
 import { TcpProxy } from '../support/TcpProxy';
 import { waitFor } from '../support/waitFor';
-import { recipeWith, runRecipe } from './runRecipe';
+import { inlineCodeWith, recipeWith, runRecipe } from './runRecipe';
 
 interface Cancellable {
     readonly signal: AbortSignal;
@@ -201,9 +201,9 @@ suite('Job recipes', () => {
         /** How many workers have crashed during the first job. */
         let crashes: number;
 
-        function request(): Promise<unknown> {
+        function request(code = recipeWith('queue.add(')): Promise<unknown> {
             const scope = { lock, context: null, queue, console: { log: () => refusals++ } };
-            return runRecipe(recipeWith('queue.add('), scope);
+            return runRecipe(code, scope);
         }
 
         /**
@@ -231,15 +231,36 @@ suite('Job recipes', () => {
             await request();
         });
 
-        test("runs under the lock in BullMQ's worker, and can then be requested again", async () => {
+        async function startWorker(run: () => unknown): Promise<void> {
             const code = recipeWith('new Worker(').replace('localhost', redis.host).replace('6379', String(redis.port));
-            const importer = { run: async () => (await isLocked(lock, KEY)) && runs++ };
-            const worker = (await runRecipe(`${code} return worker;`, { lock, importer, completedJobs })) as BullWorker;
+            const scope = { lock, importer: { run }, completedJobs };
+            const worker = (await runRecipe(`${code} return worker;`, scope)) as BullWorker;
             afterTest(() => worker.close());
+        }
+
+        test("runs under the lock in BullMQ's worker, and can then be requested again", async () => {
+            await startWorker(async () => (await isLocked(lock, KEY)) && runs++);
             await waitFor(() => queue.getCompletedCount(), 1);
             await request();
             await waitFor(() => queue.getCompletedCount(), 2);
             assert.deepEqual({ runs, refusals }, { runs: 2, refusals: 0 });
+        });
+
+        test('runs again for a change that arrives during the job, with the advised deduplication', async () => {
+            const code = recipeWith('queue.add(').replace(/deduplication: \{.*?\}/, inlineCodeWith('deduplication:'));
+            let version = 1;
+            const imported: number[] = [];
+            await queue.obliterate();
+            await request(code);
+            await startWorker(async () => {
+                imported.push(version);
+                if (version === 3) return;
+                version++;
+                await request(code);
+            });
+            await waitFor(() => queue.getCompletedCount(), 3);
+            assert.deepEqual(imported, [1, 2, 3]);
+            for (const id of completedJobs) assert.match(id, /^[\da-f-]{36}$/, 'Each job keeps its random id');
         });
 
         test('holds no lock while it is queued, for which the job ahead of it could wait', async () => {

@@ -1,7 +1,7 @@
 import { compileFunction } from 'node:vm';
 import { assert } from 'chai';
 import { importsOf, load, withoutImports } from './imports';
-import { blocksOf } from './pages';
+import { blocksOf, proseOf } from './pages';
 
 const RECIPE_PAGES = ['docs/recipes.md', 'docs/shutdown.md', 'docs/migration.md', 'docs/api.md'];
 
@@ -10,6 +10,12 @@ export function recipeWith(text: string): string {
     const blocks = RECIPE_PAGES.flatMap((page) => [...blocksOf(page, 'js'), ...blocksOf(page, 'ts')]);
     const recipe = blocks.find((block) => block.includes(text)) ?? assert.fail(text);
     return recipe.replaceAll(/^export /gm, '');
+}
+
+/** Returns the inline code, in a sentence of the recipes, that contains a text. */
+export function inlineCodeWith(text: string): string {
+    const spans = [...proseOf('docs/recipes.md').matchAll(/`(.+?)`/g)].map(([, code = '']) => code);
+    return spans.find((code) => code.includes(text)) ?? assert.fail(text);
 }
 
 /**
