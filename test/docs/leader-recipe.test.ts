@@ -1,15 +1,18 @@
 /** Runs the leader election recipes as printed, with a job that is still running when the term ends. */
 import { once } from 'node:events';
+import { createServer, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import type { Lease, RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
+import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { realTime, stubTime } from '../support/stubTime';
 import { waitFor } from '../support/waitFor';
 import { blocksOf } from './pages';
-import { recipeWith, runRecipe } from './runRecipe';
+import { inlineCodeWith, recipeWith, runRecipe } from './runRecipe';
 
 type Job = (signal: AbortSignal) => Promise<void>;
 
@@ -48,6 +51,34 @@ suite('The leader election recipe', () => {
             assert.strictEqual(await server.client.exists('scheduler'), 0);
         });
     }
+});
+
+suite('The advice for a leader that reads a stream', () => {
+    test('logs the end of a feed that its server closes, and reads the feed again in a new term', async () => {
+        const feeds: ServerResponse[] = [];
+        const server = createServer((_, response) => {
+            feeds.push(response);
+            response.write('event');
+        });
+        await once(server.listen(0, '127.0.0.1'), 'listening');
+        afterTest(() => server.close().closeAllConnections());
+        const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+        const lock = await openLock((await RedisServer.start()).settings);
+        const errors: string[] = [];
+        lock.setLogger({ info: () => undefined, warn: () => undefined, error: (message) => errors.push(message) });
+
+        const afterLoop = inlineCodeWith('The stream has ended.');
+        const election = lock.campaign(null, 'feed', async (lease) => {
+            const { body } = await fetch(url, { signal: lease.signal });
+            await runRecipe(`for await (const _ of body); ${afterLoop}`, { body, lease });
+        });
+        await waitFor(() => feeds.length, 1);
+        feeds[0]?.end();
+        await waitFor(() => feeds.length, 2);
+        await election.resign();
+        assert.lengthOf(errors, 1);
+        assert.include(errors[0], 'The stream has ended.');
+    });
 });
 
 suite('The recipe for several loops', () => {
