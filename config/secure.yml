@@ -10,7 +10,7 @@
     username: locks
     password: "{{{REDIS_PASS}}}"
   options:
-    key_prefix: "orders:"
+    key_prefix: "app:" # The ACL allows only keys with this prefix.
     connect_timeout: 5000
     command_timeout: 3000
     tls:

@@ -9,6 +9,7 @@ import { readContainerConfig } from '../../src/bin/containerConfig';
 import { createProgram } from '../../src/bin/program';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { runCli, uriOf, writeConfig } from '../cli/Cli';
+import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { blocksOf, PAGES, read, ROOT, rowsOf } from './pages';
 import { callsIn, configurationsIn, type PrintedCall } from './printedCalls';
@@ -111,6 +112,20 @@ suite('The printed calls and commands', () => {
             const config = ConfigParams.fromTuples(`options.${name}`, value);
             assert.sameMembers(await callsRejectedBy(config), REJECTED_BY_GRACE_PERIOD);
         }
+    });
+
+    test('include an ACL with which the user of secure.yml can lock under its prefix', async () => {
+        const server = await RedisServer.start();
+        const acl = /^ACL (SETUSER locks .*)/m.exec(read('docs/configuration.md'))?.[1] ?? assert.fail();
+        await server.client.call('ACL', acl.split(' '));
+        const { config } = readContainerConfig(join(ROOT, 'config/secure.yml'));
+        const lock = await openLock({
+            ...server.settings,
+            'credential.username': config.getAsString('credential.username'),
+            'credential.password': 'secret',
+            'options.key_prefix': config.getAsString('options.key_prefix'),
+        });
+        assert.isNotNull(await lock.tryAcquire(null, 'order:42'));
     });
 
     test("include a crontab line that runs its job on the shop's configuration", async () => {
