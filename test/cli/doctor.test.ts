@@ -1,5 +1,6 @@
 import { assert } from 'chai';
 import type { Finding } from '../../src/bin/diagnostics/Finding';
+import { RedisCluster } from '../support/RedisCluster';
 import { RedisServer } from '../support/RedisServer';
 import { ReplicatedPair } from '../support/ReplicatedPair';
 import { TcpProxy } from '../support/TcpProxy';
@@ -29,6 +30,13 @@ function report(findings: readonly Finding[], name: string): string {
 type Address = { readonly host: string; readonly port: number };
 
 const addressOf = ({ host, port }: Address): string => `${host}:${port}`;
+
+const DEAD_SEED: Address = { host: '127.0.0.1', port: 1 };
+
+function addressesReportedOk(findings: readonly Finding[]): string[] {
+    const messages = findings.filter(({ status }) => status === 'ok').map(({ message }) => message);
+    return [...new Set(messages.join().match(/127\.0\.0\.1:\d+/g))];
+}
 
 function startSentinel({ host, port }: Address, epoch = 0): Promise<RedisServer> {
     const config = `sentinel monitor locks ${host} ${port} 2\nsentinel config-epoch locks ${epoch}`;
@@ -113,7 +121,37 @@ suite('redis-lock doctor', () => {
         assert.match(report(findings, 'connection'), /^error: .* is unavailable/);
     });
 
+    suite('with a Cluster', () => {
+        let cluster: RedisCluster;
+        let primaries: RedisServer[];
+
+        suiteSetup(async () => {
+            cluster = await RedisCluster.startForSuite();
+            primaries = cluster.servers.slice(0, 3);
+        });
+        suiteTeardown(() => cluster.stop());
+
+        test('claims a connection only to the primaries that answer, and not to a dead seed', async () => {
+            const [silent = assert.fail(), ...answering] = primaries;
+            silent.pause();
+            const findings = await diagnoseConfig({
+                connections: [DEAD_SEED, ...primaries].map(({ host, port }) => ({ host, port })),
+                options: { topology: 'cluster' },
+            });
+            assert.match(report(findings, 'connection'), /^ok: .*\nerror: /);
+            assert.sameMembers(addressesReportedOk(findings), answering.map(addressOf));
+        });
+    });
+
     suite('with Sentinel', () => {
+        test('names a dead seed in no ok line', async () => {
+            const primary = await RedisServer.start();
+            const seed = await startSentinel(primary);
+            const findings = await diagnoseSentinels(DEAD_SEED, seed);
+            assert.include(report(findings, 'connection'), `ok: Connected to "locks" (primary ${addressOf(primary)})`);
+            assert.sameMembers(addressesReportedOk(findings), [primary, seed].map(addressOf));
+        });
+
         test('lists each Sentinel once, and warns of a dead one that is no seed', async () => {
             const primary = await RedisServer.start();
             const [seed, peer, dead] = await Promise.all([

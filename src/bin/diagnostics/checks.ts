@@ -68,14 +68,16 @@ function checkLocking({ locking, connections }: Observations): Verdict[] {
 function checkNotifications({ connections, settings }: Observations): Verdict[] {
     return connections
         .filter((connection) => connection.status === 'connected')
-        .map(({ address, receivesNotifications }) =>
-            receivesNotifications
-                ? ok(`Waiters receive notifications from ${address}.`)
+        .map(({ address, receivesNotifications }) => {
+            // A client subscribes on only one node of a Cluster.
+            const source = settings.topology === 'cluster' ? 'the Cluster' : address;
+            return receivesNotifications
+                ? ok(`Waiters receive notifications from ${source}.`)
                 : warning(
-                      `No notifications arrive from ${address}, so waiters poll every ${settings.retry_timeout} ms.`,
+                      `No notifications arrive from ${source}, so waiters poll every ${settings.retry_timeout} ms.`,
                       'Allow SUBSCRIBE, and PUBLISH in scripts, on the channels redis-lock:*. A proxy or a managed service may not support them.',
-                  ),
-        );
+                  );
+        });
 }
 
 function checkClock({ locking }: Observations): Verdict[] {
