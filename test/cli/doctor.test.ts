@@ -1,5 +1,6 @@
 import { assert } from 'chai';
 import type { Finding } from '../../src/bin/diagnostics/Finding';
+import { afterTest } from '../support/hooks';
 import { RedisCluster } from '../support/RedisCluster';
 import { RedisServer } from '../support/RedisServer';
 import { ReplicatedPair } from '../support/ReplicatedPair';
@@ -130,6 +131,18 @@ suite('redis-lock doctor', () => {
             primaries = cluster.servers.slice(0, 3);
         });
         suiteTeardown(() => cluster.stop());
+
+        test('prints a fix once in the table, but with each finding in JSON', async () => {
+            for (const { client } of primaries) {
+                await client.config('SET', 'maxmemory-policy', 'allkeys-lru');
+                afterTest(() => client.config('SET', 'maxmemory-policy', 'noeviction'));
+            }
+            const args = ['--uri', uriOf(await cluster.primaryOf('key')), '--set', 'options.topology=cluster'];
+            const { stdout } = await runCli(['doctor', ...args]);
+            assert.lengthOf(stdout.match(/^warning +eviction/gm) ?? [], 3);
+            assert.deepEqual(stdout.match(/Fix: \S+ \S+/g), ['Fix: Set maxmemory-policy', 'Fix: If some']);
+            assert.lengthOf(report(await diagnose({}, ...args), 'eviction').match(/Set maxmemory-policy/g) ?? [], 3);
+        });
 
         test('claims a connection only to the primaries that answer, and not to a dead seed', async () => {
             const [silent = assert.fail(), ...answering] = primaries;

@@ -17,8 +17,16 @@ const MIN_DETAILS_WIDTH = 40;
 export async function doctor(target: Target, key: string, options: { readonly json?: boolean }): Promise<number> {
     const findings = runChecks(await observe(target, key));
     if (options.json) printJson(findings);
-    else print(formatTable([['STATUS', 'CHECK', 'DETAILS'], ...findings.flatMap(toRows)]));
+    else print(formatTable([['STATUS', 'CHECK', 'DETAILS'], ...withoutRepeatedRemedies(findings).flatMap(toRows)]));
     return findings.some(({ status }) => status === 'error') ? ExitCode.FAILURE : ExitCode.OK;
+}
+
+/** Leaves each remedy only with its first finding, because the primaries of a Cluster often need the same long one. */
+function withoutRepeatedRemedies(findings: readonly Finding[]): Finding[] {
+    return findings.map((finding) => {
+        const first = findings.find(({ remedy }) => remedy === finding.remedy);
+        return finding === first ? finding : { ...finding, remedy: undefined };
+    });
 }
 
 function toRows({ status, check, message, remedy }: Finding): string[][] {
