@@ -41,5 +41,5 @@
 # The endpoint opens last and closes first, so every request finds the other components open.
 - descriptor: "inventory:endpoint:http:default:1.0"
   connection:
-    host: {{HTTP_HOST}}{{#unless HTTP_HOST}}127.0.0.1{{/unless}}
+    host: "{{HTTP_HOST}}{{#unless HTTP_HOST}}127.0.0.1{{/unless}}"
     port: {{HTTP_PORT}}{{#unless HTTP_PORT}}8080{{/unless}}

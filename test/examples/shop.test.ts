@@ -201,7 +201,7 @@ suite('Shop example', () => {
                 .map((name) => config.getAsString(name));
         };
         assert.deepEqual(addressesWith({}), ['localhost', '6379', 'localhost', '8080']);
-        const env = { REDIS_SERVICE_HOST: 'redis', REDIS_SERVICE_PORT: '6380', HTTP_HOST: '0.0.0.0', HTTP_PORT: '80' };
+        const env = { REDIS_SERVICE_HOST: 'redis', REDIS_SERVICE_PORT: '6380', HTTP_HOST: '::', HTTP_PORT: '80' };
         assert.deepEqual(addressesWith(env), Object.values(env));
     });
 

@@ -33,5 +33,5 @@
 - descriptor: "pip-services:endpoint:http:default:1.0"
   connection:
     protocol: http
-    host: {{HTTP_HOST}}{{#unless HTTP_HOST}}localhost{{/unless}}
+    host: "{{HTTP_HOST}}{{#unless HTTP_HOST}}localhost{{/unless}}"
     port: {{HTTP_PORT}}{{#unless HTTP_PORT}}8080{{/unless}}
