@@ -46,7 +46,7 @@ export class EmptyProject {
     /** Runs shell commands, asserts that all of them succeed, and returns their output. */
     async run(commands: string): Promise<string> {
         const shell = this.#spawn(commands);
-        assert.deepEqual(await shell.closed, [0, null], shell.output);
+        assert.deepEqual(await shell.closed, [0, null], commands);
         return shell.output;
     }
 
@@ -58,10 +58,10 @@ export class EmptyProject {
         // With `exec`, the signal reaches the service instead of the shell.
         const shell = this.#spawn(commands.replace(/.+\n$/, 'exec $&'));
         await waitFor(() => ready.test(shell.output) || shell.process.stderr?.closed, true, Infinity);
-        assert.match(shell.output, ready, shell.output);
+        assert.match(shell.output, ready);
         await use?.();
         shell.process.kill('SIGINT');
-        assert.deepEqual(await shell.closed, [0, null], shell.output);
+        assert.deepEqual(await shell.closed, [0, null], commands);
         return shell.output;
     }
 
@@ -69,7 +69,11 @@ export class EmptyProject {
         const child = spawn('sh', ['-exc', commands], { cwd: this.#directory, env: this.env });
         afterTest(() => child.kill('SIGKILL'));
         const shell = { process: child, closed: once(child, 'close'), output: '' };
-        for (const stream of [child.stdout, child.stderr]) stream.on('data', (data) => (shell.output += String(data)));
+        for (const stream of [child.stdout, child.stderr]) {
+            stream.on('data', (data) => (shell.output += String(data)));
+            // If a service hangs, or crashes during a request, only its output shows why.
+            stream.pipe(process.stdout);
+        }
         return shell;
     }
 }
