@@ -122,13 +122,18 @@ suite('The recipe for several loops', () => {
 
     test('waits for the jobs of both loops when it closes, and frees their keys', async () => {
         let runningJobs = 0;
-        const slowJob: Job = async (signal) => {
-            runningJobs++;
-            await once(signal, 'abort');
-            await redis.client.ping();
-            runningJobs--;
-        };
-        const close = await openReplica(slowJob, slowJob);
+        const jobEndingAfter =
+            (lastStep: () => Promise<unknown>): Job =>
+            async (signal) => {
+                runningJobs++;
+                await once(signal, 'abort');
+                await lastStep();
+                runningJobs--;
+            };
+        const close = await openReplica(
+            jobEndingAfter(() => redis.client.ping()),
+            jobEndingAfter(() => waitFor(() => redis.client.exists('scheduler'), 0).then(() => redis.client.ping())),
+        );
         await waitFor(() => runningJobs, 2);
         await close();
         assert.strictEqual(runningJobs, 0);
