@@ -142,18 +142,55 @@ suite('The recipe for several loops', () => {
 });
 
 suite('The form for concurrent tasks', () => {
-    test('holds the lock until a slow task has ended, and then throws the error of the other', async () => {
-        const lock = await openLock((await RedisServer.start()).settings);
-        const failure = new Error('The refund failed.');
-        let holdersAtEnd: number | undefined;
-        const cancel = async (): Promise<void> => {
-            // A release that did not wait for the task would precede the second request on this connection.
-            await lock.inspect(null, 'order:42');
-            holdersAtEnd = (await lock.inspect(null, 'order:42')).holders.length;
+    let lock: RedisLock;
+
+    setup(async () => (lock = await openLock((await RedisServer.start()).settings)));
+
+    function runTasks(cancel: () => unknown, refund: () => unknown, client: object = lock): Promise<unknown> {
+        const code = recipeWith('const tasks').replace(' as const', '');
+        return runRecipe(code, { lock: client, context: null, orders: { cancel }, payments: { refund } });
+    }
+
+    const succeed = (): Promise<string> => Promise.resolve('a result');
+    const failure = new Error('The refund failed.');
+    const FAILURES = {
+        rejects: () => Promise.reject(failure),
+        'throws synchronously': () => {
+            throw failure;
+        },
+    };
+    for (const [description, refund] of Object.entries(FAILURES)) {
+        test(`holds the lock until a slow task has ended, and then throws, if the other ${description}`, async () => {
+            let holdersAtEnd: number | undefined;
+            const cancel = async (): Promise<void> => {
+                // A release that did not wait for the task would precede the second request on this connection.
+                await lock.inspect(null, 'order:42');
+                holdersAtEnd = (await lock.inspect(null, 'order:42')).holders.length;
+            };
+            assert.strictEqual(await runTasks(cancel, refund).catch((error: unknown) => error), failure);
+            assert.strictEqual(holdersAtEnd, 1);
+        });
+    }
+
+    test('runs each lazy query once', async () => {
+        const queries: string[] = [];
+        const lazyQuery = (name: string) => () => ({
+            // oxlint-disable-next-line unicorn/no-thenable -- like a query of Knex, it runs at each call of `then`
+            then: (resolve: (rows: number) => void) => resolve(queries.push(name)),
+        });
+        await runTasks(lazyQuery('cancel'), lazyQuery('refund'));
+        assert.deepEqual(queries, ['cancel', 'refund']);
+    });
+
+    test('keeps the leadership if its body ends the callback of campaign', async () => {
+        const campaignInstead = async (context: null, key: string, body: () => Promise<void>): Promise<void> => {
+            let hasReturned = false;
+            const election = lock.campaign(context, key, () => body().finally(() => (hasReturned = true)));
+            await waitFor(() => hasReturned);
+            assert.lengthOf((await lock.inspect(null, key)).holders, 1);
+            assert.isTrue(election.isLeader);
         };
-        const scope = { lock, context: null, orders: { cancel }, payments: { refund: () => Promise.reject(failure) } };
-        assert.strictEqual(await runRecipe(recipeWith('const tasks'), scope).catch((error: unknown) => error), failure);
-        assert.strictEqual(holdersAtEnd, 1);
+        await runTasks(succeed, succeed, { withLock: campaignInstead });
     });
 });
 
