@@ -16,7 +16,8 @@ export function drainable(server: Server, timeout = 20000): () => Promise<void> 
     return async () => {
         for (const response of responses) if (!response.headersSent) response.setHeader('connection', 'close');
         const idleTimer = setInterval(() => {
-            server.closeIdleConnections();
+            // Node.js counts a connection as idle even if its response is still being sent.
+            if ([...sockets].every((socket) => socket.writableLength === 0)) server.closeIdleConnections();
             // Node.js does not count a connection as idle if it has sent nothing yet, such as a browser's preconnect.
             for (const socket of sockets) if (socket.bytesRead === 0) socket.destroy();
         }, 1000);
