@@ -10,7 +10,7 @@ import type { IContext } from 'pip-services4-components-node';
  * instead of waiting for it, and gets a lease of its own. The lock is released when all these leases have been
  * released.
  *
- * Every method is bound to its lease, so it can be destructured or passed on, as in `work().finally(lease.release)`.
+ * Every method is bound to its lease, so it can be destructured, as in `const { assertHeld } = lease`.
  * A test can spy on the methods of a lease, but `withLock` and `await using` release the lock without calling `release`.
  * A copy such as `{ ...lease }` has every member except `signal`.
  *
