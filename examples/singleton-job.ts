@@ -10,7 +10,7 @@ const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
 const MIN_HOLD_TIME_MS = 30_000;
 
 async function onSchedule(lock: RedisLock, host: string): Promise<void> {
-    // An outage throws instead of skipping the job. Add a `timeout` to wait out a short outage.
+    // An outage throws instead of skipping the job.
     // Retry a failed job inside the callback: minHoldTime would make a second call skip it.
     const { acquired } = await lock.tryWithLock(null, 'nightly-report', { minHoldTime: MIN_HOLD_TIME_MS }, () => {
         console.log(`${host} runs the report`);
