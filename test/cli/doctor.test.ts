@@ -122,6 +122,21 @@ suite('redis-lock doctor', () => {
         assert.match(report(findings, 'connection'), /^error: .* is unavailable/);
     });
 
+    test('prints a fix in full again if another fix has been printed since', async () => {
+        const cluster = await RedisCluster.startForSuite();
+        afterTest(() => cluster.stop());
+        const primary = cluster.servers[1] ?? assert.fail();
+        await cluster.replicate(primary);
+        await waitFor(async () => (await primary.client.info('replication')).includes('state=online'));
+        const options = ['topology=cluster', 'replicas=1', 'grace_period=0'];
+        const args = options.flatMap((option) => ['--set', `options.${option}`]);
+        const { stdout } = await runCli(['doctor', ...args], { uri: uriOf(primary) });
+        // After the warning about a restart, each primary gets one. Only the second primary has its replica.
+        const fixes = stdout.match(/grace_period on all clients|Restore the missing replicas|As above/g);
+        const pair = ['grace_period on all clients', 'Restore the missing replicas'];
+        assert.deepEqual(fixes, [...pair, ...pair], stdout);
+    });
+
     suite('with a Cluster', () => {
         let cluster: RedisCluster;
         let primaries: RedisServer[];
@@ -132,7 +147,7 @@ suite('redis-lock doctor', () => {
         });
         suiteTeardown(() => cluster.stop());
 
-        test('prints a fix once in the table, but with each finding in JSON', async () => {
+        test('prints a repeated fix as "As above." in the table, but in full in JSON', async () => {
             for (const { client } of primaries) {
                 await client.config('SET', 'maxmemory-policy', 'allkeys-lru');
                 afterTest(() => client.config('SET', 'maxmemory-policy', 'noeviction'));
@@ -140,7 +155,12 @@ suite('redis-lock doctor', () => {
             const args = ['--uri', uriOf(await cluster.primaryOf('key')), '--set', 'options.topology=cluster'];
             const { stdout } = await runCli(['doctor', ...args]);
             assert.lengthOf(stdout.match(/^warning +eviction/gm) ?? [], 3);
-            assert.deepEqual(stdout.match(/Fix: \S+ \S+/g), ['Fix: Set maxmemory-policy', 'Fix: If some']);
+            assert.deepEqual(stdout.match(/Fix: \S+ \S+/g), [
+                'Fix: Set maxmemory-policy',
+                'Fix: As above.',
+                'Fix: As above.',
+                'Fix: If some',
+            ]);
             assert.lengthOf(report(await diagnose({}, ...args), 'eviction').match(/Set maxmemory-policy/g) ?? [], 3);
         });
 

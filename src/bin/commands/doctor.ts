@@ -21,11 +21,12 @@ export async function doctor(target: Target, key: string, options: { readonly js
     return findings.some(({ status }) => status === 'error') ? ExitCode.FAILURE : ExitCode.OK;
 }
 
-/** Leaves each remedy only with its first finding, because the primaries of a Cluster often need the same long one. */
+/** Shortens a remedy that repeats the last one, because the primaries of a Cluster often need the same long remedy. */
 function withoutRepeatedRemedies(findings: readonly Finding[]): Finding[] {
-    return findings.map((finding) => {
-        const first = findings.find(({ remedy }) => remedy === finding.remedy);
-        return finding === first ? finding : { ...finding, remedy: undefined };
+    return findings.map((finding, index) => {
+        const previous = findings.slice(0, index).findLast(({ remedy }) => remedy !== undefined);
+        const isRepeated = previous !== undefined && previous.remedy === finding.remedy;
+        return isRepeated ? { ...finding, remedy: 'As above.' } : finding;
     });
 }
 
