@@ -173,14 +173,22 @@ suite('GracefulProcessContainer', () => {
         const service = await startService({ shutdownTimeout: 100 });
         service.child.kill('SIGTERM');
         await assertLeavesLockToExpire(service, 1);
-        assert.include(service.output(), 'The shutdown timed out.');
+        assert.include(service.output(), 'The shutdown timed out while closing test:job:default:2:1.0.');
+    });
+
+    test('names the component that has not closed in time, and not one that is listed below it', async () => {
+        const service = await startService({ shutdownTimeout: 100 }, ['database', 'job', 'lock']);
+        await waitFor(() => service.output().includes('Container test started'));
+        service.child.kill('SIGTERM');
+        await assertLeavesLockToExpire(service, 1);
+        assert.include(service.output(), 'The shutdown timed out while closing test:job:default:1:1.0.');
     });
 
     test('reports the timeout although nothing else keeps the process of a hung component alive', async () => {
         const { child, closed, output } = await startService({ hangsWithoutHandles: true, shutdownTimeout: 2000 });
         child.kill('SIGTERM');
         assert.deepEqual(await closed, [1, null], output());
-        assert.include(output(), 'The shutdown timed out.');
+        assert.include(output(), 'The shutdown timed out while closing test:job:default:2:1.0.');
     });
 
     test('exits with 1 and releases nothing if a component fails to close', async () => {
