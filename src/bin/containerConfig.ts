@@ -1,4 +1,4 @@
-import { ConfigParams, Context, Descriptor, References } from 'pip-services4-components-node';
+import { ConfigParams, Descriptor, References, type IContext } from 'pip-services4-components-node';
 import {
     CredentialParams,
     CredentialResolver,
@@ -75,7 +75,8 @@ function findCredential(config: ConfigParams, stores: readonly Component[]): Cre
 
 function readComponents(path: string): Component[] {
     try {
-        const file = YamlConfigReader.readConfig(new Context(), path, new ConfigParams(process.env));
+        // With any context but null, version 0.0.5 of the config package throws a TypeError in place of the real error.
+        const file = YamlConfigReader.readConfig(null as unknown as IContext, path, new ConfigParams(process.env));
         return file.getSectionNames().flatMap((name) => {
             const config = file.getSection(name);
             const descriptor = config.getAsNullableString('descriptor');
