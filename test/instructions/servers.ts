@@ -52,13 +52,13 @@ export async function startRegistry(folder: string): Promise<string> {
     afterTest(() => server.close());
     const registry = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 
+    const versionsByName: Record<string, Record<string, object>> = {};
     for (const file of readdirSync(folder).filter((name) => name.endsWith('.tgz'))) {
         const path = join(folder, file);
         const json = execFileSync('tar', ['xzOf', path, 'package/package.json'], { encoding: 'utf8' });
-        // The toolkit's packages ask for different versions of each other, but the folder has one version of each.
-        const withAnyVersion = json.replaceAll(/("pip-services4-[\w-]+":\s*)"[^"]+"/g, '$1"*"');
-        const manifest = JSON.parse(withAnyVersion) as { name: string; version: string };
-        const versions = { [manifest.version]: { ...manifest, dist: { tarball: `${registry}/${file}` } } };
+        const manifest = JSON.parse(json) as { name: string; version: string };
+        const versions = (versionsByName[manifest.name] ??= {});
+        versions[manifest.version] = { ...manifest, dist: { tarball: `${registry}/${file}` } };
         documents.set(`/${manifest.name}`, JSON.stringify({ name: manifest.name, versions }));
         documents.set(`/${file}`, readFileSync(path));
     }
