@@ -19,7 +19,7 @@ const LOCK_TIMEOUT_MS = 5000;
  *
  * ### Configuration parameters ###
  * - `warehouse.uri`: base URI of the warehouse API
- * - `options.lock_ttl`: the TTL, which must cover the read and the write, in milliseconds (default: 30000)
+ * - `options.lock_ttl`: the TTL in milliseconds. Half must cover the read, and half the write (default: 30000)
  *
  * ### References ###
  * - `*:lock:*:*:1.0`
