@@ -19,7 +19,8 @@ const LOCK_TIMEOUT_MS = 5000;
  *
  * ### Configuration parameters ###
  * - `warehouse.uri`: base URI of the warehouse API
- * - `options.lock_ttl`: the TTL in milliseconds. Half must cover the read, and half the write (default: 30000)
+ * - `options.lock_ttl`: the TTL of the lock, in milliseconds (default: 30000). Reading the stock and writing it must
+ *   each fit into half of the TTL.
  *
  * ### References ###
  * - `*:lock:*:*:1.0`
