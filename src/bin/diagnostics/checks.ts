@@ -87,7 +87,8 @@ function checkClock({ locking }: Observations): Verdict[] {
     return [
         warning(
             `The server's clock is ${skew} ms ${locking.clockSkew > 0 ? 'ahead of' : 'behind'} this host's. ${UNSEEN_CLOCKS}`,
-            'Synchronize both clocks with NTP. Fencing tokens can go backwards after a failover between unsynchronized servers.',
+            'Synchronize both clocks gradually, because a jump forward expires locks. ' +
+                'Fencing tokens can go backwards after a failover between unsynchronized servers.',
         ),
     ];
 }
