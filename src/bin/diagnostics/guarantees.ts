@@ -19,7 +19,7 @@ const FORMER_PRIMARY_DEFINITION =
  * higher than the one that these checks see.
  */
 const REPLICAS_CAVEATS =
-    'Count every replica that can be promoted, including those that are down. ' +
+    'Count every replica, including those that are down. ' +
     'The option turns on a grace period, which no ttl or minHoldTime may exceed, and locking stops while a replica is down. ' +
     'A replica that is promoted for the first time may grant locks alone. ' +
     'But if a crash promotes a former primary, all locking stops until the crashed server is back. ' +
@@ -143,7 +143,7 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     }
     return ok(
         `${state}. Mutual exclusion survives one failover or partition, if all clients use these options ` +
-            'and options.replicas counts every replica that can be promoted, including those that are down.',
+            'and options.replicas counts every replica, including those that are down.',
     );
 }
 

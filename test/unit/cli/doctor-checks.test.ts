@@ -99,7 +99,7 @@ suite('Doctor checks', () => {
         ] as const) {
             test(`says that replicas that are down count too if ${situation}`, () => {
                 const report = judge('failover', options, ...counts.map(withReplicas));
-                assert.include(report, 'every replica that can be promoted, including those that are down');
+                assert.include(report, 'every replica, including those that are down');
             });
         }
 
