@@ -94,7 +94,9 @@ function checkClock({ locking }: Observations): Verdict[] {
 }
 
 function checkEviction({ primaries }: Observations): Verdict[] {
-    const remedy = 'Set maxmemory-policy to noeviction.';
+    const remedy =
+        'Locks need a server whose maxmemory-policy is noeviction. ' +
+        'A cache that needs eviction needs a different server from the locks (see docs/recipes.md#keep-locks-apart-from-a-cache).';
     return primaries.map(({ address, info: { maxmemory, maxmemory_policy: policy } }) => {
         if (policy === 'noeviction') return ok(`${address} never evicts keys.`);
         if (policy === undefined) {
