@@ -54,7 +54,7 @@ function checkSentinels({ sentinels }: Observations): Verdict[] {
         ...verdicts,
         warning(
             `The Sentinels name different primaries: ${[...primaries].join(', ')}.`,
-            'Unless a failover is in progress, stop or repair the Sentinels that name the wrong server.',
+            'Unless a failover is in progress, repoint the Sentinels that name the wrong server (see docs/runbook.md#outage).',
         ),
     ];
 }
