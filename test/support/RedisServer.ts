@@ -115,12 +115,16 @@ export class RedisServer {
         await once(running, 'close');
     }
 
-    /** Restarts the server on the same port, without its data. */
-    async restart(): Promise<void> {
+    /**
+     * Restarts the server on the same port, without its data.
+     *
+     * @param config replaces the additional configuration lines for this start
+     */
+    async restart(config = this.#config): Promise<void> {
         await this.kill();
         const directory = mkdtempSync(join(tmpdir(), 'redis-lock-'));
         const file = join(directory, 'redis.conf');
-        writeFileSync(file, `port ${this.port}\nbind ${this.host}\ndir ${directory}\nsave ""\n${this.#config}`);
+        writeFileSync(file, `port ${this.port}\nbind ${this.host}\ndir ${directory}\nsave ""\n${config}`);
         this.#process = spawn('sh', ['-c', LAUNCH_SCRIPT, directory, redisBinary(), file, ...this.#args], {
             stdio: ['pipe', 'pipe', 'inherit'],
         });
