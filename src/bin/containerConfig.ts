@@ -83,11 +83,20 @@ function readComponents(path: string): Component[] {
             return descriptor ? [{ descriptor: Descriptor.fromString(descriptor), config }] : [];
         });
     } catch (error) {
-        // A YAML error quotes the file, which may contain a password. Even the first line of the error can quote a
-        // value that starts with `*` or `!`. So keep only the position of the error.
-        const [summary = ''] = (error as Error).message.split('\n');
-        throw new UsageError(summary.replace(/YAMLException: .*?( \(\d+:\d+\))?$/, 'invalid YAML$1'), { cause: error });
+        throw new UsageError(withoutFileContent((error as Error).message), { cause: error });
     }
+}
+
+/**
+ * An error of the template or of YAML can quote the file, which may contain a password, so this keeps only the error's
+ * kind and position. A template's error can quote several lines before its position. A YAML error has its position at
+ * the end of its first line, and even that line can quote a value that starts with `*` or `!`.
+ */
+function withoutFileContent(message: string): string {
+    const [summary = ''] = message
+        .replace(/(UNEXPECTED_\w+): .*?( at line \d+ and column \d+)?$/s, 'invalid template ($1)$2')
+        .split('\n');
+    return summary.replace(/YAMLException: .*?( \(\d+:\d+\))?$/s, 'invalid YAML$1');
 }
 
 function selectLock(path: string, locks: readonly Component[], name: string | undefined): Component {

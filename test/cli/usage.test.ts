@@ -61,6 +61,11 @@ suite('redis-lock usage', () => {
         });
     }
 
+    test('says that the file of --config is missing', async () => {
+        const { stderr } = await runCli(['list', '--config', 'missing.yml']);
+        assert.match(stderr, /missing\.yml: .*no such file/);
+    });
+
     test('exits with 69 if Redis is unreachable', async () => {
         const file = writeConfig('- { descriptor: "a:lock:redis:b:1.0", options: { connect_timeout: 100 } }');
         const { stderr, exitCode } = await runCli(['list', '--config', file, '--uri', UNREACHABLE_URI]);
@@ -122,5 +127,30 @@ suite('redis-lock usage', () => {
         test('in a file with a YAML syntax error', async () => {
             await assertFailsWithoutPassword('--config', writeConfig('- password: s3cret\n broken: [\n'));
         });
+
+        for (const [situation, yaml, reason] of [
+            [
+                'on the line of an unclosed placeholder',
+                '- credential: { username: "{{USER", password: s3cret, x: "y" }',
+                'invalid template (UNEXPECTED_SYMBOL) at line 1 and column 34',
+            ],
+            [
+                'on the line after an unclosed placeholder',
+                '- username: "{{USER"\n  password: s3cret\n  x: "y"',
+                'invalid template (UNEXPECTED_SYMBOL) at line 1 and column 20',
+            ],
+            [
+                'that looks like the end of a section',
+                '- password: a{{/s3cret}}',
+                'invalid template (UNEXPECTED_SECTION_END) at line 1 and column 23',
+            ],
+            ['in an alias with a Unicode line separator', '- password: *s3cret\u2028x\n', 'invalid YAML (1:22)'],
+        ] as const) {
+            test(`${situation}, and gives the position of the error`, async () => {
+                const file = writeConfig(yaml);
+                const { stderr } = await runCli(['list', '--config', file]);
+                assert.strictEqual(stderr, `redis-lock: Failed reading configuration ${file}: ${reason}\n`);
+            });
+        }
     });
 });
