@@ -22,7 +22,6 @@ suite('acquireLock', () => {
         return openLock({ ...redis.settings, ...settings });
     }
 
-    // In each row, the wrong limit is either too short or longer than the test's own timeout.
     for (const [limit, settings, timeout, expectedMs] of [
         ['retries × retry_timeout by default', { 'options.retry_timeout': 150 }, undefined, 450],
         ['its timeout, ignoring the default retries', { 'options.retry_timeout': 10 }, 200, 200],
@@ -32,7 +31,8 @@ suite('acquireLock', () => {
         test(`waits for ${limit}`, async () => {
             const lock = await open(settings);
             const startedAt = performance.now();
-            await assertRejects(lock.acquireLock(null, 'busy', TTL_MS, timeout), 'LOCK_TIMEOUT');
+            const { message } = await assertRejects(lock.acquireLock(null, 'busy', TTL_MS, timeout), 'LOCK_TIMEOUT');
+            assert.include(message, `Timed out after ${expectedMs} ms`);
             // A timer can fire up to 1 ms early.
             assert.isAtLeast(performance.now() - startedAt, expectedMs - 1);
         });
