@@ -1,7 +1,7 @@
 import assert from 'node:assert';
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Redis } from 'ioredis';
@@ -55,6 +55,12 @@ export class Server {
         });
         this.isRunning = true;
         return this;
+    }
+
+    /** Starts the dead server without its saved keys. */
+    startEmpty(): Promise<this> {
+        rmSync(join(this.#directory, 'dump.rdb'), { force: true });
+        return this.start();
     }
 
     /** Sends a command whose arguments are separated by spaces, and returns the reply as text. */

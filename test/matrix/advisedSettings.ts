@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULTS } from '../../src/config/settings';
 import { read } from '../docs/pages';
 import type { Client } from './Client';
+import { guardKeys } from './keys';
 import type { Server } from './Server';
 import { all } from './steps';
 
@@ -35,4 +36,13 @@ export async function crashUnderLeases(primary: Server, clients: readonly Client
         const lost = leases.filter((ofClient) => !ofClient[role].isHeld());
         return lost.length === 0 ? [] : [`LEASE-LOST (${lost.length} of ${leases.length} ${role}s)`];
     });
+}
+
+/** Returns a violation if a promoted replica lacks guard keys, and restores them for the remaining checks. */
+export async function checkGuardsSurvived(promoted: Server, tag: string): Promise<string[]> {
+    const keys = guardKeys(tag);
+    const lostCount = keys.length - (await promoted.client.exists(keys));
+    if (lostCount === 0) return [];
+    await promoted.holdGuards(tag);
+    return [`HELD-KEYS-FREE (${lostCount} of ${keys.length} on the new primary)`];
 }

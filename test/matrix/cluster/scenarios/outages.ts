@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { advisedSettings, crashUnderLeases } from '../../advisedSettings';
+import { advisedSettings, checkGuardsSurvived, crashUnderLeases } from '../../advisedSettings';
 import { checkDials } from '../../checks';
 import { TAGS } from '../../keys';
 import { all, until } from '../../steps';
@@ -15,6 +15,25 @@ export const OUTAGES: Scenarios = {
         settings: advisedSettings('Cluster'),
         replicas: 3,
         fault: ({ first, clients }) => crashUnderLeases(first, clients),
+    },
+    // The replica must not copy the empty primary before it is promoted.
+    'advised-settings-empty-restart': {
+        settings: advisedSettings('Cluster'),
+        replicas: 3,
+        // The short TTL shortens the grace period at the start.
+        lockOptions: { replicas: 1, ttl: 5000 },
+        async fault({ ours, first }) {
+            const replica = ours.replica(0);
+            await first.kill();
+            await replica.waitForState('fail');
+            await first.startEmpty();
+            // The election follows within a second, and a replica dials its primary only once a second. This command
+            // makes it dial now. It fails if the replica has been promoted already.
+            await replica.call(`cluster replicate ${first.id}`).catch(() => undefined);
+            await ours.waitForPromotion(replica);
+            await first.waitForReply('info replication', 'master_link_status:up');
+            return checkGuardsSurvived(replica, TAGS[0]);
+        },
     },
     'twelve-seeds-wrong-password': {
         replicas: 9,
