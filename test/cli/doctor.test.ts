@@ -156,7 +156,7 @@ suite('redis-lock doctor', () => {
             const { stdout } = await runCli(['doctor', ...args]);
             assert.lengthOf(stdout.match(/^warning +eviction/gm) ?? [], 3);
             assert.deepEqual(stdout.match(/Fix: \S+ \S+/g), [
-                'Fix: Set maxmemory-policy',
+                'Fix: Locks need',
                 'Fix: As above.',
                 'Fix: As above.',
                 'Fix: If some',
