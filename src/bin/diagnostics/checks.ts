@@ -87,7 +87,7 @@ function checkClock({ locking }: Observations): Verdict[] {
     return [
         warning(
             `The server's clock is ${skew} ms ${locking.clockSkew > 0 ? 'ahead of' : 'behind'} this host's. ${UNSEEN_CLOCKS}`,
-            'Synchronize both clocks gradually, because a jump forward expires locks. ' +
+            'Synchronize both clocks gradually, changing their speed by less than 1%, or locks can expire early. ' +
                 'Fencing tokens can go backwards after a failover between unsynchronized servers.',
         ),
     ];
