@@ -10,7 +10,7 @@
     username: locks
     password: "{{{REDIS_PASS}}}"
   options:
-    # Keep the prefix that your service already has, or see docs/operations.md#changing-the-keys-or-the-server.
+    # A running service must keep its prefix, or stay without one: see docs/operations.md#changing-the-keys-or-the-server.
     key_prefix: "app:" # The ACL allows only keys with this prefix.
     connect_timeout: 5000
     command_timeout: 3000

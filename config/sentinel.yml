@@ -18,4 +18,3 @@
     topology: sentinel
     # The name under which the Sentinels monitor the primary. Give each deployment its own name and passwords.
     sentinel_name: orders-production
-    key_prefix: "orders:"
