@@ -16,5 +16,5 @@
     password: "{{{SENTINEL_PASS}}}"
   options:
     topology: sentinel
-    # The name under which the Sentinels monitor the primary. Give each deployment its own name and passwords.
+    # The name under which the Sentinels monitor the primary.
     sentinel_name: orders-production
