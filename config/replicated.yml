@@ -11,6 +11,4 @@
     # A restarted server grants no locks for this long. No call may ask for a longer ttl or minHoldTime than this.
     grace_period: 30000
     # The number of replicas that each primary has. While one of them is down, no lock can be acquired or renewed.
-    # The exception is a replica that has just been promoted, which can usually grant locks alone,
-    # unless it has already been the primary since it last started.
     replicas: 1
