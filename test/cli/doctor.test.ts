@@ -161,7 +161,7 @@ suite('redis-lock doctor', () => {
                 'Fix: As above.',
                 'Fix: If some',
             ]);
-            assert.lengthOf(report(await diagnose({}, ...args), 'eviction').match(/Set maxmemory-policy/g) ?? [], 3);
+            assert.lengthOf(report(await diagnose({}, ...args), 'eviction').match(/Locks need a server/g) ?? [], 3);
         });
 
         test('claims a connection only to the primaries that answer, and not to a dead seed', async () => {
