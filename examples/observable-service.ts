@@ -3,7 +3,7 @@
  * readiness and liveness probes, logs and OpenTelemetry.
  *
  *     curl -X POST localhost:8080/transfers/7/9    moves money from account 7 to account 9, and prints the spans
- *     curl localhost:8080/ready                    answers 503 while Redis cannot grant a lock
+ *     curl localhost:8080/ready                    answers 503 while Redis is unavailable
  *     curl localhost:8080/live                     answers 503 if the election is stuck, but not for a Redis outage
  *     curl localhost:8080/metrics                  prints the metrics that examples/alerts.yml uses
  */
