@@ -13,7 +13,7 @@ import {
     type IReferences,
 } from 'pip-services4-components-node';
 import { Container } from 'pip-services4-container-node';
-import { DefaultRedisLockFactory, StaticDiscovery, type ILock, type LockContext } from '../../../src';
+import { DefaultRedisLockFactory, RedisLock, StaticDiscovery, type ILock, type LockContext } from '../../../src';
 import { assertRejects } from '../../support/assertRejects';
 import { RedisServer } from '../../support/RedisServer';
 
@@ -56,6 +56,11 @@ const LOCK_YAML = `
     ttl: {{TTL}}`;
 
 suite('DefaultRedisLockFactory', () => {
+    test('creates the lock under any name', () => {
+        const factory = new DefaultRedisLockFactory();
+        assert.instanceOf(factory.create(Descriptor.fromString('pip-services:lock:redis:orders:1.0')), RedisLock);
+    });
+
     test('creates the static discovery service, and leaves the kind memory to other factories', () => {
         const factory = new DefaultRedisLockFactory();
         assert.instanceOf(
