@@ -1,6 +1,7 @@
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
 import { assertRejects } from '../../support/assertRejects';
+import { CPU_BOUND_TIMEOUT_MS } from '../../support/cpuBound';
 import { openLock, type Settings } from '../../support/locks';
 import { RedisServer } from '../../support/RedisServer';
 import { captureProcessWarnings, openObservedLock, TelemetryRecorder } from '../../support/telemetry';
@@ -89,10 +90,13 @@ suite('acquireLock', () => {
         assert.strictEqual(await redis.client.exists('a', 'b'), 2);
     });
 
-    test('acquires and releases 5,000 keys concurrently', async () => {
-        const lock = await open();
+    test('acquires and releases 5,000 keys concurrently', async function () {
+        // No lock expires and no request times out before the test itself does.
+        const limitMs = CPU_BOUND_TIMEOUT_MS;
+        this.timeout(limitMs);
+        const lock = await open({ 'options.command_timeout': limitMs });
         const keys = Array.from({ length: 5000 }, (_, index) => `key:${index}`);
-        await Promise.all(keys.map((key) => lock.acquireLock(null, key, TTL_MS, 20_000)));
+        await Promise.all(keys.map((key) => lock.acquireLock(null, key, limitMs, limitMs)));
         assert.strictEqual(await redis.client.dbsize(), keys.length + 1);
         assert.lengthOf(await lock.list(null, '*'), keys.length);
         await Promise.all(keys.map((key) => lock.releaseLock(null, key)));
