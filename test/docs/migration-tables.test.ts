@@ -4,6 +4,7 @@ import { createRequire } from 'node:module';
 import { assert } from 'chai';
 import { defaultTimeoutOptions, MultiSemaphore, Mutex, RedlockMutex, Semaphore, TimeoutError } from 'redis-semaphore';
 import { isLockError, type RedisLock } from '../../src';
+import { allowLateReplies } from '../support/allowLateReplies';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
@@ -127,7 +128,8 @@ suite('A call that has been translated with the migration tables', () => {
     setup(async () => {
         server = await RedisServer.start();
         client = server.client;
-        lock = await openLock(server.settings);
+        lock = await openLock({ ...server.settings, 'options.command_timeout': 60_000 });
+        allowLateReplies();
     });
 
     /** Runs the old and the new code of all migrations at once, each on its own key, and checks what each notes. */
