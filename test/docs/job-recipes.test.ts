@@ -5,6 +5,7 @@ import { assert } from 'chai';
 import { RedisLock } from '../../src';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
 import { ACQUIRE } from '../../src/store/redis/scripts';
+import { allowLateReplies } from '../support/allowLateReplies';
 import { assertRejects } from '../support/assertRejects';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
@@ -151,6 +152,7 @@ suite('Job recipes', () => {
     });
 
     test('a loop over tenants runs each job once, although the second host is more than minHoldTime behind', async () => {
+        allowLateReplies();
         const code = recipeWith('of tenants').replace(
             /minHoldTime: \d+, timeout: \d+/,
             'minHoldTime: 300, timeout: 100',

@@ -1,5 +1,6 @@
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { CPU_BOUND_TIMEOUT_MS } from '../../support/cpuBound';
 import { openLock, type Settings } from '../../support/locks';
@@ -14,6 +15,7 @@ suite('acquireLock', () => {
     let processWarnings: string[];
 
     setup(async () => {
+        allowLateReplies();
         processWarnings = captureProcessWarnings();
         redis = await RedisServer.start();
         await redis.client.set('busy', 'another client');

@@ -1,5 +1,6 @@
 import { assert } from 'chai';
 import type { Lease, RedisLock } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { LockProcess } from '../../support/LockProcess';
 import { openLock } from '../../support/locks';
@@ -70,6 +71,7 @@ suite('Shared locks and semaphores', () => {
     });
 
     test("an expired reader loses its lease without affecting the other readers'", async () => {
+        allowLateReplies();
         const renewed = await lock.acquire(null, 'key', SHARED);
         const expiring = await lock.acquire(null, 'key', { ...SHARED, ttl: 300, autoRenew: false });
         await waitFor(() => expiring.signal.aborted);

@@ -1,5 +1,6 @@
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { openLock } from '../../support/locks';
 import { waitForWaiters } from '../../support/lockState';
@@ -16,6 +17,7 @@ suite('tryAcquire with a timeout', () => {
     });
 
     test('returns null after the timeout, and leaves the queue', async () => {
+        allowLateReplies();
         const startedAt = performance.now();
         assert.isNull(await lock.tryAcquire(null, 'busy', { timeout: 200 }));
         // A timer can fire up to 1 ms early.
@@ -44,6 +46,7 @@ suite('tryAcquire with a timeout', () => {
     });
 
     test('throws SERVER_REFUSED if Redis rejects writes for the whole wait', async () => {
+        allowLateReplies();
         await redis.client.config('SET', 'maxmemory', '1');
         await assertRejects(lock.tryAcquire(null, 'key', { timeout: 200 }), 'SERVER_REFUSED');
     });

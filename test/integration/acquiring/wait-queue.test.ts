@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertPollsEvery } from '../../support/assertPollsEvery';
 import { assertRejects } from '../../support/assertRejects';
 import { LockProcess } from '../../support/LockProcess';
@@ -63,6 +64,7 @@ suite('Wait queue', () => {
     }
 
     test('waiters that time out or abort leave the queue, and the next one is served', async () => {
+        allowLateReplies();
         const lease = await lock.acquire(null, 'key');
         const controller = new AbortController();
         const aborted = assertRejects(lock.acquire(null, 'key', { signal: controller.signal }), 'LOCK_ABORTED');

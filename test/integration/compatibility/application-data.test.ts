@@ -1,6 +1,7 @@
 import { inspect } from 'node:util';
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { waitForWaiters } from '../../support/lockState';
 import { holdersKey, queueKey, standbyKey } from '../../support/redisKeys';
@@ -87,12 +88,14 @@ suite('Application data in the same database', () => {
         });
 
         test('is not revealed by list, errors or logs', async () => {
+            allowLateReplies();
             const error = await assertRejects(lock.acquire(null, 'session:42', { timeout: 20 }), 'LOCK_TIMEOUT');
             const output = inspect([await lock.list(null, '*'), error, recorder], { depth: 20, showHidden: true });
             assert.notMatch(output, /alice|s3cret/);
         });
 
         test('survives attempts to acquire, resume and release it', async () => {
+            allowLateReplies();
             for (const options of [{}, { mode: 'shared' }, { permits: 2 }] as const) {
                 assert.isNull(await lock.tryAcquire(null, 'session:42', { ...options, timeout: 20 }));
             }

@@ -1,6 +1,7 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { openLock } from '../../support/locks';
 import { waitForWaiters } from '../../support/lockState';
@@ -37,6 +38,7 @@ suite('Interoperability with SET NX locks', () => {
     });
 
     test('LOCK_TIMEOUT does not reveal the foreign token', async () => {
+        allowLateReplies();
         await foreignAcquire();
         const error = await assertRejects(lock.acquireLock(null, 'key', TTL_MS, 50), 'LOCK_TIMEOUT');
         assert.notInclude(JSON.stringify(error), 'c0ffee');

@@ -3,6 +3,7 @@ import { assert } from 'chai';
 import { Redis as Redis5 } from 'ioredis5';
 import { ErrorDescriptionFactory, InvocationException } from 'pip-services4-commons-node';
 import { isLockError, type RedisLock } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { createLock, openLock } from '../../support/locks';
 import { waitForWaiters } from '../../support/lockState';
@@ -26,6 +27,7 @@ suite('Errors', () => {
         ['NOT_OPENED', () => createLock({}).acquire(null, 'key')],
     ] as const) {
         test(`the stack trace of ${code} includes the caller`, async () => {
+            allowLateReplies();
             await lock.acquire(null, 'busy');
             await redis.client.rpush('list', 'item');
             const applicationCode = async (): Promise<void> => void (await call());

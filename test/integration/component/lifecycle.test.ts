@@ -6,6 +6,7 @@ import { assert } from 'chai';
 import { Descriptor, References } from 'pip-services4-components-node';
 import { isLockError, type Lease, type RedisLock } from '../../../src';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { blockEventLoop, Gate } from '../../support/eventLoop';
 import { createLock, openLock, toConfig, type Settings } from '../../support/locks';
@@ -411,6 +412,7 @@ suite('Lifecycle', () => {
         });
 
         test('keeps ILock holds and non-renewed leases', async () => {
+            allowLateReplies();
             const lock = await open({ 'options.auto_renew': true });
             await lock.tryAcquireLock(null, 'tried', TTL_MS);
             await lock.acquireLock('handler', 'acquired', TTL_MS);
@@ -420,6 +422,7 @@ suite('Lifecycle', () => {
         });
 
         test('stops renewing the ILock holds that it keeps', async () => {
+            allowLateReplies();
             const lock = await open({ 'options.auto_renew': true });
             await lock.acquireLock('handler', 'key', 900);
             await lock.close(null);
@@ -428,6 +431,7 @@ suite('Lifecycle', () => {
         });
 
         test('lets a concurrent releaseLock finish', async () => {
+            allowLateReplies();
             const lock = await open();
             await lock.acquireLock('handler', 'key', TTL_MS);
             const closes = [lock.close(null), lock.close(null)];

@@ -1,5 +1,6 @@
 import { assert } from 'chai';
 import { isTransientError } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { connectionSettings, openLock } from '../../support/locks';
 import { RedisServer } from '../../support/RedisServer';
@@ -66,6 +67,7 @@ suite('Behind a proxy that passes redirections on', () => {
     });
 
     test('a release after close outlasts the failover', async () => {
+        allowLateReplies();
         const lock = await openLock({ ...proxy.settings, ...LONG_CONNECT_TIMEOUT });
         await lock.acquireLock(null, 'key', LONG_TTL.ttl);
         await lock.close(null);

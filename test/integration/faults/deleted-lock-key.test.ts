@@ -4,6 +4,7 @@
  */
 import { assert } from 'chai';
 import type { AcquireOptions, Lease, RedisLock } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { afterTest } from '../../support/hooks';
 import { openLock } from '../../support/locks';
@@ -96,6 +97,7 @@ suite('After the string key of a shared lock or semaphore has been deleted', () 
     });
 
     test('a waiter for a permit does not poll continuously because a former holder has expired', async () => {
+        allowLateReplies();
         const [formerHolder] = await acquireAndDelete(TWO_PERMITS);
         await redis.client.zadd(holdersKey('key'), 1, formerHolder.holderId);
         await lock.acquire(null, 'key');

@@ -3,6 +3,7 @@ import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/
 import { assert } from 'chai';
 import { Redis } from 'ioredis';
 import type { RedisLock } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { blockEventLoop } from '../../support/eventLoop';
 import { afterTest } from '../../support/hooks';
@@ -149,6 +150,7 @@ suite('Outages', () => {
         });
 
         test('acquire retries with backoff, and reports the cause when it times out', async () => {
+            allowLateReplies();
             await setMaxMemory(1);
             const call = lock.acquire(null, 'key', { timeout: 200 });
             assert.match((await assertRejects(call, 'SERVER_REFUSED')).message, /OOM/);
@@ -175,6 +177,7 @@ suite('Outages', () => {
         });
 
         test('existing locks can still be awaited, renewed, released and handed over', async () => {
+            allowLateReplies();
             const waiters = await WaiterGroup.enqueue([lock], 'key', 5);
             const permit = await lock.acquire(null, 'semaphore', { permits: 2 });
             await setMaxMemory(1);

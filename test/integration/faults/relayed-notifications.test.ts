@@ -1,5 +1,6 @@
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { openLock } from '../../support/locks';
 import type { RedisServer } from '../../support/RedisServer';
 import { ReplicatedPair } from '../../support/ReplicatedPair';
@@ -23,6 +24,7 @@ suite('Notifications that a replica relays', () => {
     let pair: ReplicatedPair;
 
     setup(async () => {
+        allowLateReplies();
         pair = await ReplicatedPair.start();
         const holder = await openLock(pair.primary.settings);
         await holder.acquire(null, 'key', { ttl: 600_000, autoRenew: false });

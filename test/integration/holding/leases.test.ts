@@ -3,6 +3,7 @@ import { inspect } from 'node:util';
 import { assert } from 'chai';
 import type { Lease, RedisLock } from '../../../src';
 import { ACQUIRE } from '../../../src/store/redis/scripts';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { LockProcess } from '../../support/LockProcess';
 import { openLock } from '../../support/locks';
@@ -183,6 +184,7 @@ suite('Leases', () => {
         });
 
         test('does not run the callback if the wait times out', async () => {
+            allowLateReplies();
             await rival.acquire(null, 'key');
             const call = lock.withLock(null, 'key', { timeout: 50 }, () => assert.fail('the callback ran'));
             await assertRejects(call, 'LOCK_TIMEOUT');

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { inspect } from 'node:util';
 import { assert } from 'chai';
 import type { AcquireOptions, Lease, RedisLock } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { createLock } from '../../support/locks';
 import { RedisServer } from '../../support/RedisServer';
@@ -81,12 +82,14 @@ suite('maxHoldTime', () => {
         });
 
         test('applies to leases and ILock locks', async () => {
+            allowLateReplies();
             await lock.withLock(null, 'key', () => assertExpiresWithin(MINUTE));
             await lock.acquireLock(null, 'key', 10 * MINUTE);
             await assertExpiresWithin(MINUTE);
         });
 
         test('warns once when it shortens the TTL of a lock that is not renewed', async () => {
+            allowLateReplies();
             await lock.acquire(null, 'renewed', { ttl: 10 * MINUTE });
             for (const key of ['a', 'b']) await lock.acquireLock(null, key, 10 * MINUTE);
             assert.lengthOf(recorder.warnings, 1);

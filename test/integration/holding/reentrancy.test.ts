@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import { Context } from 'pip-services4-components-node';
 import type { AcquireOptions, Lease, LockContext, RedisLock } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { blockEventLoop, Gate } from '../../support/eventLoop';
 import { afterTest } from '../../support/hooks';
@@ -455,6 +456,7 @@ suite('Reentrancy', () => {
         });
 
         test('to a call that omits the lease, whose LOCK_TIMEOUT explains the self-deadlock', async () => {
+            allowLateReplies();
             await lock.acquire(null, 'key');
             const hint = /pass .*lease as the context/i;
             assert.match((await assertRejects(lock.acquire(null, 'key', { timeout: 10 }))).message, hint);
@@ -523,6 +525,7 @@ suite('Reentrancy', () => {
         });
 
         test("another caller's releaseLock still works", async () => {
+            allowLateReplies();
             const { proxy, revoke } = Proxy.revocable(new Context(), {});
             await lock.acquireLock(proxy, 'key', TTL_MS);
             revoke();

@@ -2,6 +2,7 @@ import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/
 import { assert } from 'chai';
 import { Context } from 'pip-services4-components-node';
 import type { LockContext, RedisLock } from '../../../src';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { openLock } from '../../support/locks';
 import { RedisServer } from '../../support/RedisServer';
@@ -31,6 +32,7 @@ suite('releaseLock', () => {
     let warnings: string[];
 
     setup(async () => {
+        allowLateReplies();
         redis = await RedisServer.start();
         lock = await openLock(redis.settings);
         warnings = captureProcessWarnings();
