@@ -3,6 +3,7 @@ import { assert } from 'chai';
 import type { Lease, LockKeys, RedisLock } from '../../../src';
 import { FINAL_REPLY_TIMEOUT_MS } from '../../../src/acquire/Acquisition';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
+import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertRejects } from '../../support/assertRejects';
 import { Gate, runMicrotasks } from '../../support/eventLoop';
 import { openLock } from '../../support/locks';
@@ -16,12 +17,13 @@ const TIMEOUT_MS = 3_600_001;
 
 /** Returns a function that lets the timeout of the next call pass at once. */
 function interceptTimeout(): () => void {
+    // The call must get the reply to its last poll, however slow the machine is.
+    allowLateReplies();
     let onTimeout: (() => void) | undefined;
     stubTime({
         startTimer: (delay, action) => {
             if (delay === TIMEOUT_MS) onTimeout = action;
-            // The call must get the reply to its last poll, however slow the machine is.
-            return realTime.startTimer(delay === FINAL_REPLY_TIMEOUT_MS ? TIMEOUT_MS : delay, action);
+            return realTime.startTimer(delay, action);
         },
     });
     return () => onTimeout?.();
