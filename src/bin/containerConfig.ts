@@ -7,6 +7,7 @@ import {
     YamlConfigReader,
 } from 'pip-services4-config-node';
 import { withoutBlankValues } from '../config/connectionConfig';
+import { withoutFileContent } from '../config/withoutFileContent';
 import { UsageError } from './exitCodes';
 
 const LOCK = new Descriptor('*', 'lock', 'redis', '*', '*');
@@ -85,18 +86,6 @@ function readComponents(path: string): Component[] {
     } catch (error) {
         throw new UsageError(withoutFileContent((error as Error).message), { cause: error });
     }
-}
-
-/**
- * An error of the template or of YAML can quote the file, which may contain a password, so this keeps only the error's
- * kind and position. A template's error can quote several lines before its position. A YAML error has its position at
- * the end of its first line, and even that line can quote a value that starts with `*` or `!`.
- */
-function withoutFileContent(message: string): string {
-    const [summary = ''] = message
-        .replace(/(UNEXPECTED_\w+): .*?( at line \d+ and column \d+)?$/s, 'invalid template ($1)$2')
-        .split('\n');
-    return summary.replace(/YAMLException: .*?( \(\d+:\d+\))?$/s, 'invalid YAML$1');
 }
 
 function selectLock(path: string, locks: readonly Component[], name: string | undefined): Component {

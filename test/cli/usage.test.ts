@@ -144,7 +144,11 @@ suite('redis-lock usage', () => {
                 '- password: a{{/s3cret}}',
                 'invalid template (UNEXPECTED_SECTION_END) at line 1 and column 23',
             ],
-            ['in an alias with a Unicode line separator', '- password: *s3cret\u2028x\n', 'invalid YAML (1:22)'],
+            [
+                'in an alias with a Unicode line separator',
+                '- password: *s3cret\u2028x\n',
+                'invalid YAML: unidentified alias (1:22)',
+            ],
         ] as const) {
             test(`${situation}, and gives the position of the error`, async () => {
                 const file = writeConfig(yaml);
