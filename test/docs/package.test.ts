@@ -1,5 +1,5 @@
 /** Installs the packed package, and compiles and runs the documentation's code blocks against it. */
-import { execFileSync, spawn } from 'node:child_process';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -296,6 +296,20 @@ suite('Packed package', function () {
             });
         });
     }
+
+    test("the README's container reports a typo in its file without the password", () => {
+        const yaml = readFileSync(project.path('config.yml'), 'utf8');
+        project.write('typo.yml', yaml.replace('- descriptor: "pip-services:lock:', ' $&'));
+        const { status, stdout, stderr } = spawnSync(process.execPath, ['main.mjs', '--config', 'typo.yml'], {
+            cwd: project.path('.'),
+            env: { ...process.env, REDIS_PASS: 'hunter2pw' },
+            encoding: 'utf8',
+            timeout: CPU_BOUND_TIMEOUT_MS,
+        });
+        assert.notInclude(stdout + stderr, 'hunter');
+        assert.match(stderr, /READ_FAILED.* typo\.yml: invalid YAML: bad indentation of a sequence entry \(10:2\)/);
+        assert.strictEqual(status, 1);
+    });
 
     /** These files of the shop need the declarations of pg, which TypeScript 5.4 rejects. */
     const USING_PG = ['shop.ts', 'ArchiveJob.ts', 'Database.ts', 'OrderService.ts'];
