@@ -1,5 +1,6 @@
 /** Runs the recipes for jobs as printed, as plain JavaScript. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { format } from 'node:util';
 import { Queue, type Worker as BullWorker } from 'bullmq';
 import { assert } from 'chai';
 import { RedisLock } from '../../src';
@@ -169,6 +170,56 @@ suite('Job recipes', () => {
         };
         await tick(firstHost);
         assert.deepEqual(sent, tenants);
+    });
+
+    suite('a loop over 20 tenants', () => {
+        const tenants = Array.from({ length: 20 }, (_, index) => index + 1);
+        let served: number[];
+        let logged: string[];
+
+        setup(() => ([served, logged] = [[], []]));
+
+        /** The sender ignores its signal. */
+        function run(host: RedisLock, atFourthTenant: () => unknown): Promise<unknown> {
+            const send = async ({ tenant }: { tenant: number }): Promise<void> => {
+                if (tenant === 4) await atFourthTenant();
+                served.push(tenant);
+            };
+            const scope = {
+                reports: { send },
+                console: { error: (...args: unknown[]) => logged.push(format(...args)) },
+            };
+            return runRecipe(recipeWith('of tenants'), { ...scope, lock: host, context: null, tenants });
+        }
+
+        for (const [kind, error, reason] of [
+            ['an error', failure, failure.message],
+            [
+                'an error without a message',
+                Object.assign(new AggregateError([]), { code: 'ECONNREFUSED' }),
+                'ECONNREFUSED',
+            ],
+            ['a string', 'No address', 'No address'],
+            ['no reason', undefined, 'undefined'],
+        ] as [string, unknown, string][]) {
+            test(`logs a tenant that fails with ${kind}, and serves each of the others once`, async () => {
+                await run(await openLock(redis.settings), () => {
+                    throw error;
+                });
+                assert.deepEqual(
+                    served,
+                    tenants.filter((tenant) => tenant !== 4),
+                );
+                assert.deepEqual(logged, [`The report for tenant 4 failed: ${reason}`]);
+            });
+        }
+
+        test('starts no further tenant once the lock is lost', async () => {
+            const store = new MemoryStore();
+            const loop = run(await openLock({}, store), () => store.loseLock('tenant-reports'));
+            await assertRejects(loop, 'LOCK_LOST');
+            assert.deepEqual({ served, logged }, { served: [1, 2, 3, 4], logged: [] });
+        });
     });
 
     function remind(sendReminder: () => unknown, date = '2030-01-01'): Promise<unknown> {
