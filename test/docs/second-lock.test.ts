@@ -69,6 +69,11 @@ for (const position of ['below', 'above']) {
             assert.strictEqual(await lockFoundBy(codeAfter('Change every lookup'), locksWith(MEMORY_LOCK)), FIRST_LOCK);
         });
 
+        test('the descriptor for a dependencies section finds the first lock', async () => {
+            const lookup = `Descriptor.fromString(${codeAfter('`dependencies` section')})`;
+            assert.strictEqual(await lockFoundBy(lookup, locksWith(secondLock())), FIRST_LOCK);
+        });
+
         test('the lookup of the second lock finds that lock', async () => {
             const locks = locksWith(secondLock());
             assert.strictEqual(await lockFoundBy(codeAfter('Look the new lock up'), locks), secondLock());
