@@ -12,13 +12,14 @@ import { createClientId } from '../../../src/store/holderId';
 import { POLL_INTERVAL_MS, RESERVATION_TTL_MS } from '../../../src/store/LockStore';
 import { MemoryStore } from '../../../src/store/memory/MemoryStore';
 import { ACQUIRE, RELEASE, RENEW, SWEEP_INTERVAL_MS } from '../../../src/store/redis/scripts';
+import { allowLateHandoffs } from '../../support/allowLateHandoffs';
 import { assertRejects } from '../../support/assertRejects';
 import { CPU_BOUND_TIMEOUT_MS } from '../../support/cpuBound';
 import { blockEventLoop } from '../../support/eventLoop';
 import { afterTest } from '../../support/hooks';
 import { openLock } from '../../support/locks';
 import { enqueuePassiveWaiter, type PassiveWaiter } from '../../support/passiveWaiter';
-import { queueKey } from '../../support/redisKeys';
+import { queueKey, standbyKey } from '../../support/redisKeys';
 import { RedisServer } from '../../support/RedisServer';
 import { realTime, stubTime } from '../../support/stubTime';
 import { isInCurrentTest } from '../../support/testScope';
@@ -186,9 +187,12 @@ suite('Cost at scale', function () {
         });
 
         test('a grant takes at most four scripts with 1,000 waiters', async () => {
+            await allowLateHandoffs(redis);
             await resetCounts();
             const waiters = times(1000, () => lock.withLock(null, 'key', WAIT_INDEFINITELY, () => undefined));
             await queued(1000);
+            // Makes the first waiter claim a reservation, as it does after a long hold.
+            await redis.client.del(standbyKey('key'));
             await holder.release();
             await Promise.all(waiters);
             // The claim is replaced by a poll that precedes the handoff, if there is time for one.

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from 'chai';
 import type { RedisLock } from '../../../src';
+import { allowLateHandoffs } from '../../support/allowLateHandoffs';
 import { allowLateReplies } from '../../support/allowLateReplies';
 import { assertPollsEvery } from '../../support/assertPollsEvery';
 import { assertRejects } from '../../support/assertRejects';
@@ -35,7 +36,8 @@ suite('Wait queue', () => {
     });
 
     test('a waiter costs four script calls, plus one for every 2 s of waiting', async () => {
-        // Loads the scripts and subscribes both clients.
+        await allowLateHandoffs(redis);
+        // Subscribes both clients.
         await (await WaiterGroup.enqueue([lock, rival], 'warm-up', 2)).drain();
         const lease = await lock.acquire(null, 'key');
         await redis.client.config('RESETSTAT');
@@ -46,6 +48,8 @@ suite('Wait queue', () => {
         await queued(50);
         // Long enough to expose polling.
         await sleep(500);
+        // Makes the first waiter claim a reservation, as it does after a long hold.
+        await redis.client.del(standbyKey('key'));
         await lease.release();
         await Promise.all(waiters);
         const periodicChecks = Math.floor((performance.now() - startedAt) / 2000);
