@@ -23,6 +23,7 @@ import { queueKey, standbyKey } from '../../support/redisKeys';
 import { RedisServer } from '../../support/RedisServer';
 import { realTime, stubTime } from '../../support/stubTime';
 import { isInCurrentTest } from '../../support/testScope';
+import { WaiterGroup } from '../../support/WaiterGroup';
 import { waitFor } from '../../support/waitFor';
 
 /** Long enough that no test sees a renewal, an expiry or a timeout. */
@@ -182,6 +183,8 @@ suite('Cost at scale', function () {
         let timers: ManualTimers;
 
         setup(async () => {
+            // Subscribes the client. If its subscription came late, every waiter would poll once more.
+            await (await WaiterGroup.enqueue([lock], 'warm-up', 1)).drain();
             holder = await lock.acquire(null, 'key');
             timers = new ManualTimers();
         });
