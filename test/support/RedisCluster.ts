@@ -1,7 +1,5 @@
-import { execFileSync } from 'node:child_process';
 import { connectionSettings, type Settings } from './locks';
-import { redisBinary } from './redisBinary';
-import { RedisServer } from './RedisServer';
+import { debugCommandConfig, RedisServer } from './RedisServer';
 import { waitFor } from './waitFor';
 
 const SLOTS = 16_384;
@@ -18,9 +16,7 @@ export class RedisCluster {
     private constructor(readonly servers: readonly RedisServer[]) {}
 
     static async startForSuite(): Promise<RedisCluster> {
-        // Redis 6.2 always allows DEBUG, and does not know the option.
-        const isRedis6 = execFileSync(redisBinary(), ['--version'], { encoding: 'utf8' }).includes(' v=6.');
-        const config = isRedis6 ? CONFIG : `${CONFIG}\nenable-debug-command local`;
+        const config = `${CONFIG}\n${debugCommandConfig()}`;
         const servers = await Promise.all([1, 2, 3, 4].map(() => RedisServer.startForSuite([], config)));
         const slots = Array.from({ length: SLOTS }, (_, slot) => slot);
         for (const [index, { client }] of servers.slice(0, 3).entries()) {

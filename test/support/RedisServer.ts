@@ -1,4 +1,4 @@
-import { spawn, type ChildProcess } from 'node:child_process';
+import { execFileSync, spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -33,6 +33,12 @@ let portCounter = Math.floor(Math.random() * PORTS_PER_WORKER);
 function nextPort(): number {
     const worker = Number(process.env['MOCHA_WORKER_ID'] ?? -1) + 1;
     return 12_000 + (worker % 10) * PORTS_PER_WORKER + (portCounter++ % PORTS_PER_WORKER);
+}
+
+/** Returns the configuration line that allows DEBUG. Redis 6.2 always allows it, and does not know the option. */
+export function debugCommandConfig(): string {
+    const isRedis6 = execFileSync(redisBinary(), ['--version'], { encoding: 'utf8' }).includes(' v=6.');
+    return isRedis6 ? '' : 'enable-debug-command local';
 }
 
 /** A private Redis server without persistence, which a test can pause, kill and restart. It starts in about 20 ms. */
