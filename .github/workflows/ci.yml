@@ -64,7 +64,7 @@ jobs:
             - run: |
                   export REDIS_SERVER="$MAMBA_ROOT_PREFIX/envs/server/bin/${{ matrix.command }}"
                   "$REDIS_SERVER" --version
-                  npm run test:protocol
+                  npm test
 
     # Users get the pinned version. This job shows early whether the next update of ioredis will need work.
     ioredis:
