@@ -1,6 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { constants, readFileSync } from 'node:fs';
+import { constants, readdirSync, readFileSync } from 'node:fs';
 import { assert } from 'chai';
 import { afterTest } from '../support/hooks';
 import { openLock } from '../support/locks';
@@ -366,8 +366,7 @@ suite('redis-lock run', () => {
             await waitFor(() => pids.test(cli.stdout));
             const [, cliPid, jobPid] = pids.exec(cli.stdout) ?? [];
             const job = { cli, key, cliPid: Number(cliPid), jobPid: Number(jobPid) };
-            // Unlike process.kill, the command does not throw if the supervisor has just exited together with its job.
-            afterTest(() => spawnSync('kill', ['-KILL', ...[job.jobPid, job.cliPid].filter(isRunning).map(String)]));
+            afterTest(() => killAll([job.jobPid, job.cliPid].filter(isRunning)));
             return job;
         }
 
@@ -434,7 +433,7 @@ suite('redis-lock run', () => {
                     const env = { ...withSystemShell(shell), NODE: process.execPath, WORKER: worker };
                     const job = await startWorker(`${key}:${shell}`, `echo "leader $$ "; ${script}`, { env });
                     const leader = Number(/leader (\d+) /.exec(job.cli.stdout)?.[1]);
-                    afterTest(() => spawnSync('kill', ['-KILL', ...runningInSession(leader)]));
+                    afterTest(() => killAll(runningInSession(leader)));
                     return { ...job, leader };
                 }
 
@@ -747,15 +746,29 @@ function isRunning(pid: number): boolean {
 }
 
 /** Returns the pids of a session, without its zombies. */
-function runningInSession(leader: number): string[] {
-    const table = spawnSync('ps', ['-o', 'pid=,stat=', '-s', String(leader)]).stdout.toString();
-    return table.match(/\d+(?= +[^Z ])/g) ?? [];
+function runningInSession(leader: number): number[] {
+    const pids = readdirSync('/proc').map(Number).filter(Number.isInteger);
+    return pids.filter((pid) => readStat(pid)?.session === leader && isRunning(pid));
 }
 
-/** The state that `ps` reports, such as S for sleeping and T for stopped. Empty if there is no such process. */
+/** The state of a process, such as S for sleeping and T for stopped. Empty if there is no such process. */
 function stateOf(pid: number): string {
-    return spawnSync('ps', ['-o', 'stat=', '-p', String(pid)])
-        .stdout.toString()
-        .trim()
-        .charAt(0);
+    return readStat(pid)?.state ?? '';
+}
+
+/** Reads /proc, because a minimal system has no `ps`. Returns undefined if there is no such process. */
+function readStat(pid: number): { state: string; session: number } | undefined {
+    try {
+        const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
+        // These fields follow the name of the process, which is in parentheses and may itself contain some.
+        const [state = '', _parent, _group, session] = stat.slice(stat.lastIndexOf(') ') + 2).split(' ');
+        return { state, session: Number(session) };
+    } catch {
+        return undefined;
+    }
+}
+
+/** Uses the shell's builtin, because a minimal system has no `kill`, and `process.kill` throws if a process has exited. */
+function killAll(pids: readonly number[]): void {
+    spawnSync('sh', ['-c', `kill -KILL ${pids.join(' ')}`]);
 }
