@@ -8,7 +8,7 @@ import type { RunOptions } from '../../src/bin/commands/run';
 import { readContainerConfig } from '../../src/bin/containerConfig';
 import { createProgram } from '../../src/bin/program';
 import { MemoryStore } from '../../src/store/memory/MemoryStore';
-import { runCli, uriOf, writeConfig } from '../cli/Cli';
+import { writeConfig } from '../cli/Cli';
 import { openLock } from '../support/locks';
 import { RedisServer } from '../support/RedisServer';
 import { blocksOf, PAGES, read, ROOT, rowsOf } from './pages';
@@ -126,13 +126,5 @@ suite('The printed calls and commands', () => {
             'options.key_prefix': config.getAsString('options.key_prefix'),
         });
         assert.isNotNull(await lock.tryAcquire(null, 'order:42'));
-    });
-
-    test("include a crontab line that runs its job on the shop's configuration", async () => {
-        const server = await RedisServer.start();
-        const args = RUN_ARGUMENTS.find((candidate) => candidate.includes('--try')) ?? assert.fail();
-        const connection = ['--config', join(ROOT, SHOP_CONFIG), '--uri', uriOf(server)];
-        const result = await runCli(['run', ...args, ...connection, '--', 'echo', 'Done'], { env: { REDIS_PASS: '' } });
-        assert.deepEqual(result, { stdout: 'Done\n', stderr: '', exitCode: 0 });
     });
 });

@@ -1,0 +1,84 @@
+/** Runs the printed crontab line as cron does: through `sh`, and with almost no environment. */
+import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
+import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { assert } from 'chai';
+import { BINARY } from '../cli/Cli';
+import { afterTest } from '../support/hooks';
+import { RedisServer } from '../support/RedisServer';
+import { blocksOf, ROOT } from './pages';
+
+const CRONTAB = blocksOf('docs/cli.md', '').find((block) => block.includes('* * *')) ?? assert.fail();
+const VARIABLES = blocksOf('docs/cli.md', 'sh').find((block) => block.startsWith('REDIS_URI=')) ?? assert.fail();
+const SCHEDULE = /^([\d*]+ +){5}/;
+
+/** Only single quotes keep the shell from changing this password. */
+const PASSWORD = 'pa$$word&more';
+
+suite('The printed crontab', () => {
+    let server: RedisServer;
+    let directory: string;
+
+    setup(async () => {
+        server = await RedisServer.start();
+        await server.client.call('ACL', 'SETUSER', 'user', 'on', `>${PASSWORD}`, '~*', '&*', '+@all');
+        directory = mkdtempSync(join(tmpdir(), 'redis-lock-'));
+        afterTest(() => rmSync(directory, { recursive: true }));
+        mkdirSync(join(directory, 'node_modules/.bin'), { recursive: true });
+        writeScript('node_modules/.bin/redis-lock', 'exec "$NODE" "$BINARY" "$@"');
+        writeScript('report.sh', 'echo Done');
+    });
+
+    function writeScript(path: string, command: string): void {
+        writeFileSync(join(directory, path), `#!/bin/sh\n${command}\n`, { mode: 0o755 });
+    }
+
+    function writeVariables(text: string): void {
+        writeFileSync(join(directory, 'cron.env'), text, { mode: 0o600 });
+    }
+
+    function printedVariables(): string {
+        return VARIABLES.replace('password@redis.example.com', () => `${PASSWORD}@${server.host}:${server.port}`);
+    }
+
+    function runEntry(entry = CRONTAB): SpawnSyncReturns<string> {
+        const command = entry.replace(SCHEDULE, '').replaceAll('/srv/orders', '"$DIRECTORY"');
+        const env = { PATH: '/usr/bin:/bin', DIRECTORY: directory, NODE: process.execPath, BINARY };
+        return spawnSync('/bin/sh', ['-c', command], { env, encoding: 'utf8' });
+    }
+
+    test('sets no variable, which cron would mail', () => {
+        assert.notInclude(CRONTAB, '=');
+    });
+
+    test('runs its job under a lock on the server that the file names', async () => {
+        writeVariables(printedVariables());
+        assert.include(runEntry(), { stdout: 'Done\n', stderr: '', status: 0 });
+        assert.isAbove(await server.scriptCalls(), 0);
+    });
+
+    test('skips its job silently if another host has the lock', async () => {
+        writeVariables(printedVariables());
+        await server.client.set('report', 'other', 'PX', 600_000);
+        assert.include(runEntry(), { stdout: '', stderr: '', status: 75 });
+    });
+
+    test('stops with an error if the file is missing', () => {
+        const { stdout, stderr, status } = runEntry();
+        assert.match(stdout + stderr, /^.*cron\.env.*\n$/);
+        assert.notStrictEqual(status, 0);
+    });
+
+    test("fills the shop's configuration from the file", async () => {
+        await server.client.config('SET', 'requirepass', PASSWORD);
+        copyFileSync(join(ROOT, 'examples/shop/config/shop.yml'), join(directory, 'shop.yml'));
+        writeVariables(`
+            REDIS_SERVICE_HOST='${server.host}'
+            REDIS_SERVICE_PORT='${server.port}'
+            REDIS_PASS='${PASSWORD}'`);
+        const result = runEntry(CRONTAB.replace(' -- ', ' --config shop.yml -- '));
+        assert.include(result, { stdout: 'Done\n', stderr: '', status: 0 });
+        assert.isAbove(await server.scriptCalls(), 0);
+    });
+});
