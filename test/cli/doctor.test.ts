@@ -329,6 +329,12 @@ suite('redis-lock doctor', () => {
             });
         }
 
+        test('reports once that options.replicas needs WAIT, and claims nothing else', async () => {
+            const findings = await diagnose(await startWithUser('-wait'), '--set', 'options.replicas=1');
+            assert.lengthOf(findings, 1);
+            assert.match(report(findings, 'connection'), /^error: .*WAIT/);
+        });
+
         test('says what it cannot check without INFO', async () => {
             const findings = await diagnose(await startWithUser('-info'), '--probe-key', 'app:doctor');
             assert.match(report(findings, 'eviction'), /^warning: .*INFO/);
@@ -342,6 +348,97 @@ suite('redis-lock doctor', () => {
             report(await diagnose({ uri: uriOf(primary) }), 'failover'),
             /^warning: .*set options.replicas to the number of replicas /,
         );
+    });
+
+    suite('with replica-read-only no', () => {
+        const WRITABLE = 'replica-read-only no';
+        const WRITABLE_REPLICA_ERROR = /^error: \S+ is a replica that accepts writes.* replica-read-only yes.*$/;
+
+        async function startPair(config: string): Promise<{ primary: RedisServer; replica: RedisServer }> {
+            const primary = await RedisServer.start(['--repl-diskless-sync-delay', '0'], config);
+            const replica = await RedisServer.start(['--replicaof', primary.host, String(primary.port)], config);
+            await waitFor(async () => (await replica.client.info('replication')).includes('master_link_status:up'));
+            await primary.waitForReplica();
+            return { primary, replica };
+        }
+
+        /** The whole report, in a form that is equal for equal servers. */
+        async function reportOn(server: Address): Promise<string> {
+            return JSON.stringify(await diagnose({ uri: uriOf(server) })).replaceAll(addressOf(server), 'server');
+        }
+
+        const reportOnStockPair = async (): Promise<string> => reportOn((await startPair('')).primary);
+
+        for (const options of [{}, { ttl: 1000, grace_period: 1000 }, { ttl: 1000, replicas: 1 }]) {
+            test(`fails on a replica, and approves no restart or failover, with ${JSON.stringify(options)}`, async () => {
+                const { replica } = await startPair(WRITABLE);
+                const findings = await diagnoseConfig({ connection: { uri: uriOf(replica) }, options });
+                assert.match(report(findings, 'failover'), WRITABLE_REPLICA_ERROR);
+                assert.notInclude(report(findings, 'restart'), 'ok:');
+            });
+        }
+
+        async function diagnoseRedlock(...nodes: Address[]): Promise<Finding[]> {
+            const connections = nodes.map((node) => ({ uri: uriOf(node) }));
+            return diagnoseConfig({ connections, options: { topology: 'redlock', ttl: 1000 } });
+        }
+
+        test('fails on a Redlock node that is a replica, and names it', async () => {
+            const { replica } = await startPair(WRITABLE);
+            const findings = await diagnoseRedlock(await RedisServer.start(), replica, await RedisServer.start());
+            assert.match(
+                report(findings, 'failover'),
+                /^error: .*accepts writes.*an independent server.*stop all clients.*$/,
+            );
+            assert.include(report(findings, 'failover'), addressOf(replica));
+            assert.notInclude(report(findings, 'restart'), 'ok:');
+        });
+
+        test('still reports the problems of the other Redlock nodes', async () => {
+            const { primary, replica } = await startPair(WRITABLE);
+            const findings = await diagnoseRedlock(primary, replica, await RedisServer.start());
+            assert.match(report(findings, 'failover'), /^error: .*accepts writes.*\nwarning: .*has a replica/);
+        });
+
+        test('warns of a primary that has a replica, until the setting is corrected', async () => {
+            const { primary } = await startPair(WRITABLE);
+            const findings = await diagnose({ uri: uriOf(primary) });
+            assert.match(report(findings, 'failover'), /^warning: .*\nwarning: .*replica-read-only yes.*$/);
+            await primary.client.config('SET', 'replica-read-only', 'yes');
+            assert.notInclude(await reportOn(primary), 'replica-read-only');
+        });
+
+        test('does not warn of a primary behind Sentinel', async () => {
+            const { primary } = await startPair(WRITABLE);
+            const failover = report(await diagnoseSentinels(await startSentinel(primary)), 'failover');
+            assert.include(failover, 'has 1 connected replica');
+            assert.notInclude(failover, 'replica-read-only');
+        });
+
+        test('reports a lone or promoted server like a stock server', async () => {
+            const { replica: promoted } = await startPair(WRITABLE);
+            await promoted.client.replicaof('NO', 'ONE');
+            const expected = await reportOn(await RedisServer.start());
+            assert.strictEqual(await reportOn(await RedisServer.start([], WRITABLE)), expected);
+            assert.strictEqual(await reportOn(promoted), expected);
+        });
+
+        for (const [state, config] of [
+            ['denied', 'user default on nopass ~* &* +@all -config'],
+            ['renamed', 'rename-command CONFIG hidden'],
+        ]) {
+            test(`reports a pair like a stock pair if CONFIG is ${state}`, async () => {
+                const { primary } = await startPair(`${WRITABLE}\n${config}`);
+                assert.strictEqual(await reportOn(primary), await reportOnStockPair());
+            });
+        }
+
+        test('reports a pair like a stock pair if CONFIG closes the connection', async () => {
+            const { primary } = await startPair(WRITABLE);
+            const proxy = await TcpProxy.start(primary.port);
+            proxy.resetOnReplyTo('replica-read-only');
+            assert.strictEqual(await reportOn(proxy), await reportOnStockPair());
+        });
     });
 
     for (const count of [2, 3]) {

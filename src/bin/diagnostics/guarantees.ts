@@ -4,7 +4,7 @@
  */
 import type { Settings } from '../../config/settings';
 import { error, ok, warning, type Verdict } from './Finding';
-import type { Observations, PrimaryObservation } from './observe';
+import { isWritableReplica, type Observations, type PrimaryObservation } from './observe';
 
 /** Begins each advice to set `options.grace_period` or `options.replicas`, which many services do not need. */
 const IF_NEEDED =
@@ -25,9 +25,13 @@ const REPLICAS_CAVEATS =
     'But if a crash promotes a former primary, all locking stops until the crashed server is back. ' +
     FORMER_PRIMARY_DEFINITION;
 
+const ONE_WRITABLE_SERVER_PAGE = 'docs/guarantees.md#one-writable-server-for-each-key';
+
 export function checkRestart({ settings, primaries }: Observations): Verdict[] {
     if (primaries.length === 0) return [];
     if (settings.grace_period > 0) {
+        // A writable replica admits a second holder even without a restart. checkFailover reports that error.
+        if (primaries.some(isWritableReplica)) return [];
         return [
             ok(
                 `Mutual exclusion survives one restart, if all clients use this grace period (${settings.grace_period} ms).`,
@@ -47,6 +51,8 @@ function gracePeriodRemedy({ ttl }: Settings): string {
 export function checkFailover(observations: Observations): Verdict[] {
     const { settings, primaries } = observations;
     if (primaries.length === 0) return [];
+    const writableReplicas = primaries.filter(isWritableReplica);
+    if (writableReplicas.length > 0) return judgeWritableReplicas(writableReplicas, observations);
     if (settings.topology === 'redlock') return judgeRedlock(observations);
 
     // options.replicas applies to every primary of a Cluster. If their numbers of replicas differ, no value fits all.
@@ -59,7 +65,35 @@ export function checkFailover(observations: Observations): Verdict[] {
             ),
         ];
     }
-    return primaries.map((primary) => judgeReplication(primary, settings));
+    return primaries.flatMap((primary) => [judgeReplication(primary, settings), ...judgeDemotion(primary)]);
+}
+
+function judgeWritableReplicas(replicas: readonly PrimaryObservation[], observations: Observations): Verdict[] {
+    const isRedlock = observations.settings.topology === 'redlock';
+    const requirement = isRedlock
+        ? 'Each Redlock node must be an independent server'
+        : 'The address must lead to a single primary, with replica-read-only yes and without active-active replication';
+    const errors = replicas.map(({ address }) =>
+        error(
+            `${address} is a replica that accepts writes, so it can grant a lock that another server has granted too.`,
+            `${requirement} (see ${ONE_WRITABLE_SERVER_PAGE}). ` +
+                'If you must change an address, stop all clients first (see docs/operations.md#changing-the-keys-or-the-server).',
+        ),
+    );
+    const otherProblems = isRedlock ? judgeRedlock(observations).filter(({ status }) => status !== 'ok') : [];
+    return [...errors, ...otherProblems];
+}
+
+/** Warns of a primary that a failover would turn into a writable replica. */
+function judgeDemotion({ address, replicaReadOnly }: PrimaryObservation): Verdict[] {
+    if (replicaReadOnly !== 'no') return [];
+    return [
+        warning(
+            `${address} has replica-read-only set to no, so open clients stay on it after a failover has made it a replica. ` +
+                'Without options.replicas, a lock can then have two holders. With options.replicas, those clients cannot lock.',
+            `Locks need replica-read-only yes on the primary and on every replica (see ${ONE_WRITABLE_SERVER_PAGE}).`,
+        ),
+    ];
 }
 
 function judgeRedlock({ primaries, connections }: Observations): Verdict[] {
