@@ -45,9 +45,9 @@ export function readOverrides({ set = [], keyPrefix, uri }: OverrideOptions): Co
     return overrides;
 }
 
-/** Tests whether the overrides say where Redis is, so that no default address is needed. */
-export function hasAddress(overrides: ConfigParams): boolean {
-    return overrides.getKeys().some((name) => /^connections\.|^connection\.(host|ip|uri|discovery_key)$/.test(name));
+/** Tests whether the parameters say where Redis is, so that no default address is needed. */
+export function hasAddress(parameters: ConfigParams): boolean {
+    return parameters.getKeys().some((name) => /^connections\.|^connection\.(host|ip|uri|discovery_key)$/.test(name));
 }
 
 /**

@@ -26,6 +26,12 @@ suite('redis-lock usage', () => {
         assert.strictEqual(exitCode, 0);
     });
 
+    test('the help offers localhost as the default address of every command but run', () => {
+        for (const command of createProgram().commands) {
+            assert.strictEqual(command.helpInformation().includes('localhost'), command.name() !== 'run');
+        }
+    });
+
     test('docs/cli.md mentions every command and option', () => {
         const guide = read('docs/cli.md');
         for (const command of createProgram().commands) {

@@ -64,6 +64,18 @@ suite('The printed crontab', () => {
         assert.include(runEntry(), { stdout: '', stderr: '', status: 75 });
     });
 
+    for (const [mistake, variables] of [
+        ['calls the address REDIS_URL', () => printedVariables().replace('REDIS_URI=', 'REDIS_URL=')],
+        ['is empty', () => ''],
+    ] as const) {
+        test(`starts no job, and asks for the address, if the file ${mistake}`, () => {
+            writeVariables(variables());
+            const { stdout, stderr, status } = runEntry();
+            assert.match(stderr, /REDIS_URI.*--uri.*--config/);
+            assert.include({ stdout, status }, { stdout: '', status: 64 });
+        });
+    }
+
     test('stops with an error if the file is missing', () => {
         const { stdout, stderr, status } = runEntry();
         assert.match(stdout + stderr, /^.*cron\.env.*\n$/);

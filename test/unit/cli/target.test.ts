@@ -1,16 +1,22 @@
+import { join } from 'node:path';
 import { assert } from 'chai';
-import { resolveTarget, type TargetOptions } from '../../../src/bin/target';
+import { resolveRunTarget, resolveTarget, type TargetOptions } from '../../../src/bin/target';
 import { writeConfig } from '../../cli/Cli';
+import { ROOT } from '../../docs/pages';
 import { afterTest } from '../../support/hooks';
 
 const SECRET = 's3cret';
 
 /** Returns the parameters with a value that the command line would configure. */
-function resolve(options: TargetOptions, variables: NodeJS.ProcessEnv = {}): Record<string, unknown> {
+function resolve(
+    options: TargetOptions,
+    variables: NodeJS.ProcessEnv = {},
+    resolver = resolveTarget,
+): Record<string, unknown> {
     const original = process.env;
     afterTest(() => (process.env = original));
     process.env = variables;
-    const { config } = resolveTarget(options);
+    const { config } = resolver(options);
     return Object.fromEntries(config.getKeys().flatMap((name) => (config.get(name) ? [[name, config.get(name)]] : [])));
 }
 
@@ -47,6 +53,55 @@ suite('The configuration of the command line', () => {
         assert.deepEqual(resolve({ set: ['connection.port=1'] }), {
             'connection.host': 'localhost',
             'connection.port': '1',
+        });
+    });
+
+    test('has the host localhost by default', () => {
+        assert.deepEqual(resolve({}), { 'connection.host': 'localhost' });
+    });
+
+    suite('for run', () => {
+        const NO_ADDRESS = /needs the address.*REDIS_URI.*--uri.*--config/;
+
+        for (const [options, environment] of [
+            [{}, {}],
+            [{}, { REDIS_URL: 'redis://cache' }],
+            [{}, { REDIS_URI: '\r' }],
+            [{ uri: '' }, {}],
+            [{ set: ['connection.port=1'] }, {}],
+            [{ set: ['connections.0.port=1'] }, {}],
+        ] as const) {
+            test(`has no address with ${JSON.stringify(options)} and ${JSON.stringify(environment)}`, () => {
+                assert.throws(() => resolve(options, environment, resolveRunTarget), NO_ADDRESS);
+            });
+        }
+
+        for (const parameters of ['options: { ttl: 1000 }', 'connection: { port: 1 }', 'host: "{{UNSET}}"']) {
+            test(`has no address with a file that has only ${parameters}`, () => {
+                assert.throws(() => resolve({ config: writeLock(parameters) }, {}, resolveRunTarget), NO_ADDRESS);
+            });
+        }
+
+        test('reports a misspelled host as such', () => {
+            const config = writeLock('connection: { hots: file }');
+            assert.throws(() => resolve({ config }, {}, resolveRunTarget), /connection\.hots is unknown/);
+        });
+
+        for (const [options, environment] of [
+            [{}, { REDIS_URI: 'redis://localhost' }],
+            [{ uri: 'redis://localhost' }, {}],
+            [{ set: ['host=localhost'] }, {}],
+            [{ set: ['connection.ip=127.0.0.1'] }, {}],
+            [{ set: ['connections.0.host=localhost'] }, {}],
+        ] as const) {
+            test(`accepts the explicit localhost of ${JSON.stringify(options)} and ${JSON.stringify(environment)}`, () => {
+                assert.deepEqual(resolve(options, environment, resolveRunTarget), resolve(options, environment));
+            });
+        }
+
+        test('accepts a file that finds its host through discovery', () => {
+            const config = join(ROOT, 'config/config.yml');
+            assert.propertyVal(resolve({ config }, {}, resolveRunTarget), 'connection.discovery_key', 'redis');
         });
     });
 
