@@ -127,6 +127,22 @@ suite('redis-lock --config', () => {
         assert.strictEqual((await runCli(['run', 'order', '--try', '--', 'true'], options)).exitCode, 75);
     });
 
+    test('refuses a prefix with a final newline from the file, a flag or the variable', async () => {
+        const file = writeConfig(
+            '- descriptor: "a:lock:redis:b:1.0"\n  host: localhost\n  options:\n    key_prefix: |\n      app:\n',
+        );
+        const results = await Promise.all([
+            runCli(['inspect', 'order', '--config', file]),
+            runCli(['release', 'order', '--key-prefix', 'app:\n'], { uri: uriWithPassword }),
+            runCli(['list', '--set', 'options.key_prefix=app:\n'], { uri: uriWithPassword }),
+            runCli(['doctor'], { uri: uriWithPassword, env: { REDIS_LOCK_KEY_PREFIX: 'app:\n' } }),
+        ]);
+        for (const { stderr, exitCode } of results) {
+            assert.include(stderr, 'options.key_prefix must not contain a control character');
+            assert.strictEqual(exitCode, 64);
+        }
+    });
+
     suite('with several locks in the file', () => {
         const writeTwoLocks = (): string =>
             writeConfig(

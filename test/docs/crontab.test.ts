@@ -76,6 +76,14 @@ suite('The printed crontab', () => {
         });
     }
 
+    test('starts no job if a Windows line ending has become a part of the key prefix', async () => {
+        writeVariables(`${printedVariables()}REDIS_LOCK_KEY_PREFIX=shop:\n`.replaceAll('\n', '\r\n'));
+        await server.client.set('shop:report', 'service', 'PX', 600_000);
+        const { stdout, stderr, status } = runEntry();
+        assert.match(stderr, /options\.key_prefix .*Windows line endings/);
+        assert.include({ stdout, status }, { stdout: '', status: 64 });
+    });
+
     test('stops with an error if the file is missing', () => {
         const { stdout, stderr, status } = runEntry();
         assert.match(stdout + stderr, /^.*cron\.env.*\n$/);

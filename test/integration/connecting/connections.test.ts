@@ -213,6 +213,12 @@ suite('Connections', () => {
             assert.match(error.message, /^options\.key_prefix .*"prod:"/);
         });
 
+        test("keeps a control character in the client's keyPrefix, as the client itself does", async () => {
+            const client = new Redis(redis.port, { keyPrefix: 'prod\t', lazyConnect: true });
+            await (await openLock({}, client)).acquire(null, 'key');
+            assert.deepEqual(await redis.client.keys('*'), ['prod\tkey']);
+        });
+
         test('open rejects a keyPrefix with half a surrogate pair', async () => {
             const client = new Redis(redis.port, { keyPrefix: 'prod\ud83d', lazyConnect: true });
             assert.match((await assertRejects(openLock({}, client), 'BAD_OPTION')).message, /^keyPrefix .*surrogate/);
