@@ -61,6 +61,7 @@ suite('redis-lock doctor', () => {
             [
                 'STATUS CHECK',
                 'ok connection',
+                'ok prefix',
                 'ok locking',
                 'ok notifications',
                 'ok clock',
@@ -72,6 +73,18 @@ suite('redis-lock doctor', () => {
         );
         assert.strictEqual(exitCode, 0);
     });
+
+    for (const [prefix, message] of [
+        ['', 'There is no key prefix.'],
+        ['shop:', 'The key prefix is "shop:".'],
+        ['"shop:" ', String.raw`The key prefix is "\"shop:\" ".`],
+    ] as const) {
+        test(`says: ${message}`, async () => {
+            const server = await RedisServer.start();
+            const { stdout } = await runCli(['doctor'], { uri: uriOf(server), env: { REDIS_LOCK_KEY_PREFIX: prefix } });
+            assert.include(stdout, message);
+        });
+    }
 
     test('leaves no keys behind', async () => {
         const server = await RedisServer.start();

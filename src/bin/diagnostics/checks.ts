@@ -17,6 +17,7 @@ const TTL_PER_OUTAGE = 1.5;
 const CHECKS: Record<string, (observations: Observations) => Verdict[]> = {
     connection: checkConnections,
     sentinels: checkSentinels,
+    prefix: describePrefix,
     locking: checkLocking,
     notifications: checkNotifications,
     clock: checkClock,
@@ -57,6 +58,12 @@ function checkSentinels({ sentinels }: Observations): Verdict[] {
             'Unless a failover is in progress, repoint the Sentinels that name the wrong server (see docs/runbook.md#outage).',
         ),
     ];
+}
+
+/** Only the user knows the right prefix. The double quotes make stray spaces and quotes in it visible. */
+function describePrefix({ settings: { key_prefix: prefix }, connections }: Observations): Verdict[] {
+    if (connections.every(({ status }) => status === 'failed')) return [];
+    return [ok(prefix === '' ? 'There is no key prefix.' : `The key prefix is ${JSON.stringify(prefix)}.`)];
 }
 
 function checkLocking({ locking, connections }: Observations): Verdict[] {
