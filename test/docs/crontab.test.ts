@@ -1,6 +1,6 @@
 /** Runs the printed crontab line as cron does: through `sh`, and with almost no environment. */
 import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
-import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { assert } from 'chai';
@@ -12,6 +12,13 @@ import { blocksOf, ROOT } from './pages';
 const CRONTAB = blocksOf('docs/cli.md', '').find((block) => block.includes('* * *')) ?? assert.fail();
 const VARIABLES = blocksOf('docs/cli.md', 'sh').find((block) => block.startsWith('REDIS_URI=')) ?? assert.fail();
 const SCHEDULE = /^([\d*]+ +){5}/;
+
+const [BINARY_SHEBANG] = readFileSync(BINARY, 'utf8').split('\n');
+
+/** The only directory that has `node`. As with nvm, it is not in cron's PATH. */
+const NODE_DIRECTORY = 'nvm/bin';
+/** Cron's whole PATH, which the job still needs for its own commands. */
+const CRON_DIRECTORY = 'usr/bin';
 
 /** Only single quotes keep the shell from changing this password. */
 const PASSWORD = 'pa$$word&more';
@@ -25,13 +32,17 @@ suite('The printed crontab', () => {
         await server.client.call('ACL', 'SETUSER', 'user', 'on', `>${PASSWORD}`, '~*', '&*', '+@all');
         directory = mkdtempSync(join(tmpdir(), 'redis-lock-'));
         afterTest(() => rmSync(directory, { recursive: true }));
-        mkdirSync(join(directory, 'node_modules/.bin'), { recursive: true });
-        writeScript('node_modules/.bin/redis-lock', 'exec "$NODE" "$BINARY" "$@"');
-        writeScript('report.sh', 'echo Done');
+        for (const path of ['node_modules/.bin', NODE_DIRECTORY, CRON_DIRECTORY]) {
+            mkdirSync(join(directory, path), { recursive: true });
+        }
+        symlinkSync(process.execPath, join(directory, NODE_DIRECTORY, 'node'));
+        writeScript('node_modules/.bin/redis-lock', `require(${JSON.stringify(BINARY)});`, BINARY_SHEBANG);
+        writeScript(`${CRON_DIRECTORY}/system-tool`, 'echo Done');
+        writeScript('report.sh', 'system-tool');
     });
 
-    function writeScript(path: string, command: string): void {
-        writeFileSync(join(directory, path), `#!/bin/sh\n${command}\n`, { mode: 0o755 });
+    function writeScript(path: string, code: string, shebang = '#!/bin/sh'): void {
+        writeFileSync(join(directory, path), `${shebang}\n${code}\n`, { mode: 0o755 });
     }
 
     function writeVariables(text: string): void {
@@ -39,12 +50,14 @@ suite('The printed crontab', () => {
     }
 
     function printedVariables(): string {
-        return VARIABLES.replace('password@redis.example.com', () => `${PASSWORD}@${server.host}:${server.port}`);
+        const address = `${PASSWORD}@${server.host}:${server.port}`;
+        const nodeDirectory = join(directory, NODE_DIRECTORY);
+        return VARIABLES.replace('password@redis.example.com', () => address).replace('/usr/local/bin', nodeDirectory);
     }
 
     function runEntry(entry = CRONTAB): SpawnSyncReturns<string> {
         const command = entry.replace(SCHEDULE, '').replaceAll('/srv/orders', '"$DIRECTORY"');
-        const env = { PATH: '/usr/bin:/bin', DIRECTORY: directory, NODE: process.execPath, BINARY };
+        const env = { PATH: join(directory, CRON_DIRECTORY), DIRECTORY: directory };
         return spawnSync('/bin/sh', ['-c', command], { env, encoding: 'utf8' });
     }
 
@@ -70,6 +83,8 @@ suite('The printed crontab', () => {
     ] as const) {
         test(`starts no job, and asks for the address, if the file ${mistake}`, () => {
             writeVariables(variables());
+            // Let cron find node, which an empty file does not do.
+            symlinkSync(process.execPath, join(directory, CRON_DIRECTORY, 'node'));
             const { stdout, stderr, status } = runEntry();
             assert.match(stderr, /REDIS_URI.*--uri.*--config/);
             assert.include({ stdout, status }, { stdout: '', status: 64 });
@@ -93,7 +108,7 @@ suite('The printed crontab', () => {
     test("fills the shop's configuration from the file", async () => {
         await server.client.config('SET', 'requirepass', PASSWORD);
         copyFileSync(join(ROOT, 'examples/shop/config/shop.yml'), join(directory, 'shop.yml'));
-        writeVariables(`
+        writeVariables(`${printedVariables().replace(/^REDIS_URI=.*/, '')}
             REDIS_SERVICE_HOST='${server.host}'
             REDIS_SERVICE_PORT='${server.port}'
             REDIS_PASS='${PASSWORD}'`);
