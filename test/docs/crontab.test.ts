@@ -1,8 +1,10 @@
 /** Runs the printed crontab line as cron does: through `sh`, and with almost no environment. */
-import { spawnSync, type SpawnSyncReturns } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { text as readAll } from 'node:stream/consumers';
 import { assert } from 'chai';
 import { BINARY } from '../cli/Cli';
 import { afterTest } from '../support/hooks';
@@ -23,6 +25,14 @@ const CRON_DIRECTORY = 'usr/bin';
 /** Only single quotes keep the shell from changing this password. */
 const PASSWORD = 'pa$$word&more';
 
+interface Outcome {
+    readonly stdout: string;
+    readonly stderr: string;
+    readonly status: number | null;
+    /** The keys that Redis had while the job was running. Undefined if the job did not start. */
+    readonly keysDuringJob: string[] | undefined;
+}
+
 suite('The printed crontab', () => {
     let server: RedisServer;
     let directory: string;
@@ -38,7 +48,8 @@ suite('The printed crontab', () => {
         symlinkSync(process.execPath, join(directory, NODE_DIRECTORY, 'node'));
         writeScript('node_modules/.bin/redis-lock', `require(${JSON.stringify(BINARY)});`, BINARY_SHEBANG);
         writeScript(`${CRON_DIRECTORY}/system-tool`, 'echo Done');
-        writeScript('report.sh', 'system-tool');
+        // The job runs until its input ends.
+        writeScript('report.sh', 'system-tool; read -r line || true');
     });
 
     function writeScript(path: string, code: string, shebang = '#!/bin/sh'): void {
@@ -55,10 +66,21 @@ suite('The printed crontab', () => {
         return VARIABLES.replace('password@redis.example.com', () => address).replace('/usr/local/bin', nodeDirectory);
     }
 
-    function runEntry(entry = CRONTAB): SpawnSyncReturns<string> {
+    async function runEntry(entry = CRONTAB): Promise<Outcome> {
         const command = entry.replace(SCHEDULE, '').replaceAll('/srv/orders', '"$DIRECTORY"');
         const env = { PATH: join(directory, CRON_DIRECTORY), DIRECTORY: directory };
-        return spawnSync('/bin/sh', ['-c', command], { env, encoding: 'utf8' });
+        const shell = spawn('/bin/sh', ['-c', command], { env });
+        const closed = once(shell, 'close');
+        const errors = readAll(shell.stderr);
+        let stdout = '';
+        let keysDuringJob: string[] | undefined;
+        for await (const chunk of shell.stdout) {
+            stdout += String(chunk);
+            keysDuringJob ??= await server.client.keys('*');
+            shell.stdin.end();
+        }
+        const [status] = (await closed) as [number | null];
+        return { stdout, stderr: await errors, status, keysDuringJob };
     }
 
     test('sets no variable, which cron would mail', () => {
@@ -67,25 +89,24 @@ suite('The printed crontab', () => {
 
     test('runs its job under a lock on the server that the file names', async () => {
         writeVariables(printedVariables());
-        assert.include(runEntry(), { stdout: 'Done\n', stderr: '', status: 0 });
-        assert.isAbove(await server.scriptCalls(), 0);
+        assert.deepEqual(await runEntry(), { stdout: 'Done\n', stderr: '', status: 0, keysDuringJob: ['report'] });
     });
 
     test('skips its job silently if another host has the lock', async () => {
         writeVariables(printedVariables());
         await server.client.set('report', 'other', 'PX', 600_000);
-        assert.include(runEntry(), { stdout: '', stderr: '', status: 75 });
+        assert.include(await runEntry(), { stdout: '', stderr: '', status: 75 });
     });
 
     for (const [mistake, variables] of [
         ['calls the address REDIS_URL', () => printedVariables().replace('REDIS_URI=', 'REDIS_URL=')],
         ['is empty', () => ''],
     ] as const) {
-        test(`starts no job, and asks for the address, if the file ${mistake}`, () => {
+        test(`starts no job, and asks for the address, if the file ${mistake}`, async () => {
             writeVariables(variables());
             // Let cron find node, which an empty file does not do.
             symlinkSync(process.execPath, join(directory, CRON_DIRECTORY, 'node'));
-            const { stdout, stderr, status } = runEntry();
+            const { stdout, stderr, status } = await runEntry();
             assert.match(stderr, /REDIS_URI.*--uri.*--config/);
             assert.include({ stdout, status }, { stdout: '', status: 64 });
         });
@@ -94,13 +115,13 @@ suite('The printed crontab', () => {
     test('starts no job if a Windows line ending has become a part of the key prefix', async () => {
         writeVariables(`${printedVariables()}REDIS_LOCK_KEY_PREFIX=shop:\n`.replaceAll('\n', '\r\n'));
         await server.client.set('shop:report', 'service', 'PX', 600_000);
-        const { stdout, stderr, status } = runEntry();
+        const { stdout, stderr, status } = await runEntry();
         assert.match(stderr, /options\.key_prefix .*Windows line endings/);
         assert.include({ stdout, status }, { stdout: '', status: 64 });
     });
 
-    test('stops with an error if the file is missing', () => {
-        const { stdout, stderr, status } = runEntry();
+    test('stops with an error if the file is missing', async () => {
+        const { stdout, stderr, status } = await runEntry();
         assert.match(stdout + stderr, /^.*cron\.env.*\n$/);
         assert.notStrictEqual(status, 0);
     });
@@ -112,8 +133,7 @@ suite('The printed crontab', () => {
             REDIS_SERVICE_HOST='${server.host}'
             REDIS_SERVICE_PORT='${server.port}'
             REDIS_PASS='${PASSWORD}'`);
-        const result = runEntry(CRONTAB.replace(' -- ', ' --config shop.yml -- '));
-        assert.include(result, { stdout: 'Done\n', stderr: '', status: 0 });
-        assert.isAbove(await server.scriptCalls(), 0);
+        const outcome = await runEntry(CRONTAB.replace(' -- ', ' --config shop.yml -- '));
+        assert.deepEqual(outcome, { stdout: 'Done\n', stderr: '', status: 0, keysDuringJob: ['report'] });
     });
 });
