@@ -177,7 +177,8 @@ function judgeReplication(primary: PrimaryObservation, settings: Settings): Verd
     }
     return ok(
         `${state}. Mutual exclusion survives one failover or partition, if all clients use these options ` +
-            'and options.replicas counts every replica, including those that are down.',
+            'and options.replicas counts every replica, including those that are down. ' +
+            'Every replica must also replicate directly from the primary.',
     );
 }
 

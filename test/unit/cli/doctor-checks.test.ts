@@ -87,6 +87,11 @@ suite('Doctor checks', () => {
             assert.match(judge('failover', { 'options.replicas': 2 }, withReplicas(2)), /^ok: .*survives one failover/);
         });
 
+        test('is safe only without a chain of replicas, which the primary cannot see', () => {
+            const report = judge('failover', { 'options.replicas': 1 }, withReplicas(1));
+            assert.match(report, /^ok: .*Every replica must also replicate directly from the primary/);
+        });
+
         test('is unsafe when a replica need not acknowledge', () => {
             const report = judge('failover', { 'options.replicas': 1 }, withReplicas(2));
             assert.match(report, /^warning: .*two holders.*set options.replicas to the number of replicas/);
