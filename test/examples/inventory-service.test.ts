@@ -7,6 +7,7 @@ import { Deployment, type DeploymentOptions } from '../../examples/demo/Deployme
 import { SKU, type Replica } from '../../examples/demo/Replica';
 import { Sale } from '../../examples/demo/Sale';
 import { drawTimeline } from '../../examples/demo/timeline';
+import { Warehouse } from '../../examples/demo/Warehouse';
 import { InventoryService } from '../../examples/inventory-service/InventoryService';
 import { WarehouseClient } from '../../examples/inventory-service/WarehouseClient';
 import { afterTest } from '../support/hooks';
@@ -94,6 +95,27 @@ suite('Inventory service example', () => {
         await service.placeOrder(Context.fromTraceId('test'), SKU);
         await once(read.mock.calls[0]?.arguments[2] ?? assert.fail(), 'abort');
         assert.isFalse(write.mock.calls[0]?.arguments[3]?.aborted);
+    });
+
+    test("the first order does not load Node.js's fetch, which can take seconds on a busy machine", async () => {
+        const warehouse = new Warehouse();
+        await warehouse.start();
+        afterTest(() => warehouse.stop());
+        afterTest(() => mock.restoreAll());
+        mock.method(globalThis, 'fetch', () => assert.fail('fetch was called'));
+        const client = new WarehouseClient(warehouse.uri);
+        const [context, { signal }] = [Context.fromTraceId('test'), new AbortController()];
+        await client.setStock(context, SKU, 3, signal);
+        assert.strictEqual(await client.getStock(context, SKU, signal), 3);
+    });
+
+    test('gives up on a read after half of the TTL', async () => {
+        const deployment = await Deployment.start({ replicas: 1, lockKind: 'null', lockTtl: 200 });
+        afterTest(() => deployment.stop());
+        const [replica] = deployment.replicas as [Replica];
+        stallReads(deployment);
+        assert.deepEqual(await replica.order(), { status: 500, code: 'INTERNAL_ERROR' });
+        await waitFor(() => replica.log.includes('aborted due to timeout'));
     });
 
     suite('graceful shutdown', () => {
