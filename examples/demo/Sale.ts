@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Deployment } from './Deployment';
+import { countOverlaps, type Update } from './overlaps';
 import type { Replica } from './Replica';
 import type { Row } from './timeline';
 import type { Access } from './Warehouse';
@@ -25,13 +26,17 @@ export class Sale {
         this.#options = options;
     }
 
-    /** The number of accesses that began while another one was in progress. */
+    get updates(): Update[] {
+        const { warehouse, replicas } = this.#deployment;
+        const orderTimes = new Map(replicas.flatMap((replica) => [...replica.orderTimes]));
+        return warehouse.accesses.map((access) => ({
+            ...access,
+            orderedAt: orderTimes.get(access.traceId) ?? access.from,
+        }));
+    }
+
     get overlaps(): number {
-        const { accesses } = this.#deployment.warehouse;
-        const overlapping = accesses.filter(({ from }, index) =>
-            accesses.slice(0, index).some(({ to = Infinity }) => from < to),
-        );
-        return overlapping.length;
+        return countOverlaps(this.updates);
     }
 
     /** Whether every item was sold exactly once, one order at a time. */
