@@ -12,7 +12,7 @@ import { RedisServer } from '../support/RedisServer';
 import { blocksOf, ROOT } from './pages';
 
 const CRONTAB = blocksOf('docs/cli.md', '').find((block) => block.includes('* * *')) ?? assert.fail();
-const VARIABLES = blocksOf('docs/cli.md', 'sh').find((block) => block.startsWith('REDIS_URI=')) ?? assert.fail();
+const VARIABLES = blocksOf('docs/cli.md', 'sh').find((block) => block.startsWith('PATH=')) ?? assert.fail();
 const SCHEDULE = /^([\d*]+ +){5}/;
 
 const [BINARY_SHEBANG] = readFileSync(BINARY, 'utf8').split('\n');
@@ -120,6 +120,12 @@ suite('The printed crontab', () => {
         assert.include({ stdout, status }, { stdout: '', status: 64 });
     });
 
+    test('prints no password if the file begins with a byte order mark', async () => {
+        writeVariables(`\uFEFF${printedVariables()}`);
+        const { stdout, stderr } = await runEntry();
+        assert.notInclude(stdout + stderr, PASSWORD);
+    });
+
     test('stops with an error if the file is missing', async () => {
         const { stdout, stderr, status } = await runEntry();
         assert.match(stdout + stderr, /^.*cron\.env.*\n$/);
@@ -129,7 +135,7 @@ suite('The printed crontab', () => {
     test("fills the shop's configuration from the file", async () => {
         await server.client.config('SET', 'requirepass', PASSWORD);
         copyFileSync(join(ROOT, 'examples/shop/config/shop.yml'), join(directory, 'shop.yml'));
-        writeVariables(`${printedVariables().replace(/^REDIS_URI=.*/, '')}
+        writeVariables(`${printedVariables().replace(/^REDIS_URI=.*/m, '')}
             REDIS_SERVICE_HOST='${server.host}'
             REDIS_SERVICE_PORT='${server.port}'
             REDIS_PASS='${PASSWORD}'`);
