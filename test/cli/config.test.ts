@@ -138,9 +138,33 @@ suite('redis-lock --config', () => {
             runCli(['doctor'], { uri: uriWithPassword, env: { REDIS_LOCK_KEY_PREFIX: 'app:\n' } }),
         ]);
         for (const { stderr, exitCode } of results) {
-            assert.include(stderr, 'options.key_prefix must not contain a control character');
+            assert.include(stderr, 'options.key_prefix must not contain white space, a control character');
             assert.strictEqual(exitCode, 64);
         }
+    });
+
+    function writePrefixTemplate(template: string): string {
+        return writeConfig(lockComponent(`connection: { uri: "${uriWithPassword}" }`).replace('app:', template));
+    }
+
+    for (const [template, value] of [
+        ['{{P}}', 'app:\r'],
+        ['{{P}}:', 'app\n'],
+        ['{{P}}', 'app:\u200B'],
+    ] as const) {
+        test(`run starts nothing if "${template}" puts ${encodeURI(value)} into the prefix`, async () => {
+            const args = ['run', 'order', '--try', '--config', writePrefixTemplate(template), '--', 'echo', 'Started'];
+            const { stdout, stderr, exitCode } = await runCli(args, { env: { P: value } });
+            assert.include(stderr, 'options.key_prefix must not contain white space');
+            assert.include({ stdout, exitCode }, { stdout: '', exitCode: 64 });
+        });
+    }
+
+    test('run takes a blank prefix for none, and accepts a key with a space', async () => {
+        const lock = await openLock({ 'connection.uri': uriWithPassword });
+        await lock.acquire(null, 'nightly report');
+        const args = ['run', 'nightly report', '--try', '--config', writePrefixTemplate('{{P}}'), '--', 'true'];
+        assert.strictEqual((await runCli(args, { env: { P: '\r' } })).exitCode, 75);
     });
 
     suite('with several locks in the file', () => {
