@@ -77,10 +77,22 @@ suite('The configuration of the command line', () => {
         }
 
         for (const parameters of ['options: { ttl: 1000 }', 'connection: { port: 1 }', 'host: "{{UNSET}}"']) {
-            test(`has no address with a file that has only ${parameters}`, () => {
-                assert.throws(() => resolve({ config: writeLock(parameters) }, {}, resolveRunTarget), NO_ADDRESS);
+            test(`points to a file that has only ${parameters}, and not to REDIS_URI or --uri`, () => {
+                const config = writeLock(parameters);
+                const error: unknown = assert.throws(
+                    () => resolve({ config }, variables, resolveRunTarget),
+                    `missing or empty in ${config}`,
+                );
+                assert.notMatch(String(error), /REDIS_URI|--uri/);
             });
         }
+
+        test('does not point to the file if an empty --uri has replaced its host', () => {
+            assert.throws(
+                () => resolve({ config: writeLock('host: file'), uri: '' }, {}, resolveRunTarget),
+                NO_ADDRESS,
+            );
+        });
 
         test('reports a misspelled host as such', () => {
             const config = writeLock('connection: { hots: file }');
