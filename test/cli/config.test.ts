@@ -68,6 +68,12 @@ suite('redis-lock --config', () => {
         assertLists(await runCli(['list', '--config', file], { uri: UNREACHABLE_URI }), 'order');
     });
 
+    test("list uses the file's localhost, although REDIS_URI names a remote host", async () => {
+        const uri = uriWithPassword.replace(server.host, 'localhost');
+        const file = writeConfig(lockComponent(`connection: { uri: "${uri}" }`));
+        assertLists(await runCli(['list', '--config', file], { uri: 'redis://redis.example.com' }), 'order');
+    });
+
     test("uses REDIS_URI with the file's options when discovery is external", async () => {
         const file = writeConfig(EXTERNALLY_RESOLVED);
         assertLists(await runCli(['list', '--config', file], { uri: uriWithPassword }), 'order');

@@ -9,11 +9,15 @@ import { assert } from 'chai';
 import { BINARY } from '../cli/Cli';
 import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
-import { blocksOf, ROOT } from './pages';
+import { blocksOf, read, ROOT } from './pages';
 
 const CRONTAB = blocksOf('docs/cli.md', '').find((block) => block.includes('* * *')) ?? assert.fail();
 const VARIABLES = blocksOf('docs/cli.md', 'sh').find((block) => block.startsWith('PATH=')) ?? assert.fail();
 const SCHEDULE = /^([\d*]+ +){5}/;
+
+const ENTRY_WITH_CONFIG = CRONTAB.replace(' -- ', ' --config shop.yml -- ');
+const SHOP_CONFIG = 'examples/shop/config/shop.yml';
+const HOST_OR_LOCALHOST = '{{REDIS_SERVICE_HOST}}{{#unless REDIS_SERVICE_HOST}}localhost{{/unless}}';
 
 const [BINARY_SHEBANG] = readFileSync(BINARY, 'utf8').split('\n');
 
@@ -64,6 +68,11 @@ suite('The printed crontab', () => {
         const address = `${PASSWORD}@${server.host}:${server.port}`;
         const nodeDirectory = join(directory, NODE_DIRECTORY);
         return VARIABLES.replace('password@redis.example.com', () => address).replace('/usr/local/bin', nodeDirectory);
+    }
+
+    /** `REDIS_URI` names a remote server. If a YAML file falls back to localhost, it reaches the test's server. */
+    function variablesWithLocalRedis(): string {
+        return `${printedVariables().replace(`@${server.host}`, '@redis.example.com')}REDIS_SERVICE_PORT=${server.port}`;
     }
 
     async function runEntry(entry = CRONTAB): Promise<Outcome> {
@@ -132,14 +141,23 @@ suite('The printed crontab', () => {
         assert.notStrictEqual(status, 0);
     });
 
+    test('starts no job if a YAML file falls back to localhost, although the file has a remote REDIS_URI', async () => {
+        const yaml = read(SHOP_CONFIG).replace(/host: {{REDIS_SERVICE_HOST}}.*/, `host: ${HOST_OR_LOCALHOST}`);
+        writeFileSync(join(directory, 'shop.yml'), yaml);
+        writeVariables(variablesWithLocalRedis());
+        const { stdout, stderr, status } = await runEntry(ENTRY_WITH_CONFIG);
+        assert.match(stderr, /shop\.yml .*localhost.*REDIS_URI/);
+        assert.include({ stdout, status }, { stdout: '', status: 64 });
+    });
+
     test("fills the shop's configuration from the file", async () => {
         await server.client.config('SET', 'requirepass', PASSWORD);
-        copyFileSync(join(ROOT, 'examples/shop/config/shop.yml'), join(directory, 'shop.yml'));
+        copyFileSync(join(ROOT, SHOP_CONFIG), join(directory, 'shop.yml'));
         writeVariables(`${printedVariables().replace(/^REDIS_URI=.*/m, '')}
             REDIS_SERVICE_HOST='${server.host}'
             REDIS_SERVICE_PORT='${server.port}'
             REDIS_PASS='${PASSWORD}'`);
-        const outcome = await runEntry(CRONTAB.replace(' -- ', ' --config shop.yml -- '));
+        const outcome = await runEntry(ENTRY_WITH_CONFIG);
         assert.deepEqual(outcome, { stdout: 'Done\n', stderr: '', status: 0, keysDuringJob: ['report'] });
     });
 });

@@ -1,11 +1,17 @@
 import { join } from 'node:path';
 import { assert } from 'chai';
-import { resolveRunTarget, resolveTarget, type TargetOptions } from '../../../src/bin/target';
+import { rejectLocalhostFallback, resolveRunTarget, resolveTarget, type TargetOptions } from '../../../src/bin/target';
 import { writeConfig } from '../../cli/Cli';
 import { ROOT } from '../../docs/pages';
 import { afterTest } from '../../support/hooks';
 
 const SECRET = 's3cret';
+
+function setEnvironment(variables: NodeJS.ProcessEnv): void {
+    const original = process.env;
+    afterTest(() => (process.env = original));
+    process.env = variables;
+}
 
 /** Returns the parameters with a value that the command line would configure. */
 function resolve(
@@ -13,9 +19,7 @@ function resolve(
     variables: NodeJS.ProcessEnv = {},
     resolver = resolveTarget,
 ): Record<string, unknown> {
-    const original = process.env;
-    afterTest(() => (process.env = original));
-    process.env = variables;
+    setEnvironment(variables);
     const { config } = resolver(options);
     return Object.fromEntries(config.getKeys().flatMap((name) => (config.get(name) ? [[name, config.get(name)]] : [])));
 }
@@ -115,6 +119,52 @@ suite('The configuration of the command line', () => {
             const config = join(ROOT, 'config/config.yml');
             assert.propertyVal(resolve({ config }, {}, resolveRunTarget), 'connection.discovery_key', 'redis');
         });
+    });
+
+    suite('for run, with a file and REDIS_URI', () => {
+        const REMOTE = `redis://:${SECRET}@redis.example.com`;
+
+        /** Returns the message with which `run` refuses the file, if it does. */
+        function refusalOf(parameters: string, uri: string, flags: TargetOptions = {}): Promise<string | void> {
+            const config = writeLock(parameters);
+            setEnvironment({ REDIS_URI: uri });
+            return rejectLocalhostFallback(resolveRunTarget({ config, ...flags })).catch(String);
+        }
+
+        for (const [parameters, uri, flags] of [
+            ['host: localhost', REMOTE],
+            ['connection: { host: "LocalHost:6380" }', `${REMOTE}\r`],
+            ['connection: { uri: "rediss://localhost/2" }', 'rediss://10.0.0.1?unknown=1'],
+            ['connections: [{ host: localhost }]', 'redis://127.example.com'],
+            ['host: localhost', `redis://${SECRET}/1@redis.example.com`],
+            ['host: localhost', REMOTE, { set: ['connection.port=6380'] }],
+        ] as const) {
+            test(`refuses ${parameters} beside ${JSON.stringify({ uri, ...flags })}`, async () => {
+                const message = String(await refusalOf(parameters, uri, flags));
+                assert.match(message, /config\.yml .*localhost.*REDIS_URI.*127\.0\.0\.1/);
+                assert.notMatch(message, new RegExp(`${SECRET}|--uri`));
+            });
+        }
+
+        for (const [parameters, uri, flags] of [
+            ['host: 127.0.0.1', REMOTE],
+            ['host: locks.example.com', REMOTE],
+            ['connection: { uri: /run/redis.sock }', REMOTE],
+            ['host: localhost, options: { topology: sentinel, sentinel_name: locks }', REMOTE],
+            ['host: localhost, options: { topology: cluster }', REMOTE],
+            ['host: localhost', REMOTE, { uri: 'redis://localhost' }],
+            ['host: localhost', REMOTE, { set: ['connection.host=localhost'] }],
+            ['host: localhost', ''],
+            ['host: localhost', 'no address'],
+            ['host: localhost', 'redis://LOCALHOST:6380'],
+            ['host: localhost', 'redis://127.0.1.1'],
+            ['host: localhost', 'redis://[::1]'],
+            ['host: localhost', 'unix:///run/redis.sock'],
+        ] as const) {
+            test(`accepts ${parameters} beside ${JSON.stringify({ uri, ...flags })}`, async () => {
+                assert.isUndefined(await refusalOf(parameters, uri, flags));
+            });
+        }
     });
 
     test('keeps the top-level host of a file when it sets the port', () => {
