@@ -8,7 +8,7 @@
 # The lock looks up its discovery_key here.
 - descriptor: "pip-services:discovery:static:default:1.0"
   redis:
-    host: {{REDIS_SERVICE_HOST}}{{#unless REDIS_SERVICE_HOST}}localhost{{/unless}}
+    host: {{REDIS_SERVICE_HOST}}
     port: {{REDIS_SERVICE_PORT}}{{#unless REDIS_SERVICE_PORT}}6379{{/unless}}
 
 # The lock looks up its store_key here. Do not use a password with a semicolon, because this store cuts it off there.

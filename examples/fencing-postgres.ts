@@ -6,7 +6,8 @@
 import { PGlite } from '@electric-sql/pglite';
 import { RedisLock, type Lease } from 'pip-services4-redis-lock-node';
 
-const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
+const REDIS_URI = process.env['REDIS_URI'];
+if (!REDIS_URI) throw new Error('Set REDIS_URI to the address of Redis, such as redis://localhost:6379.');
 
 /** Writes unless the row has a newer token. An equal token is accepted, so that one holder can write several times. */
 async function setStatus(db: PGlite, lease: Lease, status: string): Promise<void> {

@@ -12,7 +12,8 @@ import {
 } from 'pip-services4-components-node';
 import { RedisLock, type Election } from 'pip-services4-redis-lock-node';
 
-const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
+const REDIS_URI = process.env['REDIS_URI'];
+if (!REDIS_URI) throw new Error('Set REDIS_URI to the address of Redis, such as redis://localhost:6379.');
 
 const JOB_INTERVAL_MS = 100;
 const JOB_DURATION_MS = 200;

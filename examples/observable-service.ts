@@ -19,6 +19,9 @@ import { ConsoleSpanExporter, SimpleSpanProcessor, TracerProvider } from '@opent
 import { isLockError, isTransientError, RedisLock, RunningWork } from 'pip-services4-redis-lock-node';
 import { openTelemetry } from 'pip-services4-redis-lock-node/opentelemetry';
 
+const REDIS_URI = process.env['REDIS_URI'];
+if (!REDIS_URI) throw new Error('Set REDIS_URI to the address of Redis, such as redis://localhost:6379.');
+
 const REPORT_INTERVAL_MS = Number(process.env['REPORT_INTERVAL_MS'] ?? 60_000);
 
 /** The replicas that skip a report wait this long. The alert RedisLockSlow fires if calls take over 500 ms on average. */
@@ -32,7 +35,7 @@ trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors }));
 context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
 
 // The client connects at its first call, so the service starts even while Redis is down.
-const lock = new RedisLock(process.env['REDIS_URI'] || 'redis://localhost:6379');
+const lock = new RedisLock(REDIS_URI);
 lock.setLogger(console);
 lock.addListener(openTelemetry({ attributes: ([key]) => ({ 'lock.kind': key?.split(':')[0] }) }));
 

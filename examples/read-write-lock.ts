@@ -1,7 +1,8 @@
 /** A read-write lock: any number of shared holders, or one exclusive holder. */
 import { RedisLock } from 'pip-services4-redis-lock-node';
 
-const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
+const REDIS_URI = process.env['REDIS_URI'];
+if (!REDIS_URI) throw new Error('Set REDIS_URI to the address of Redis, such as redis://localhost:6379.');
 
 async function main(): Promise<void> {
     const lock = new RedisLock(REDIS_URI);

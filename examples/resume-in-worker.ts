@@ -6,7 +6,8 @@
 import { randomUUID } from 'node:crypto';
 import { RedisLock } from 'pip-services4-redis-lock-node';
 
-const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
+const REDIS_URI = process.env['REDIS_URI'];
+if (!REDIS_URI) throw new Error('Set REDIS_URI to the address of Redis, such as redis://localhost:6379.');
 
 interface Handover {
     readonly key: string;

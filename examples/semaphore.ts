@@ -1,7 +1,8 @@
 /** A semaphore: at most two exports run at a time, across all processes. */
 import { RedisLock, type Lease } from 'pip-services4-redis-lock-node';
 
-const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
+const REDIS_URI = process.env['REDIS_URI'];
+if (!REDIS_URI) throw new Error('Set REDIS_URI to the address of Redis, such as redis://localhost:6379.');
 
 /** Every caller of a key must pass the same number. */
 const PERMITS = 2;

@@ -4,7 +4,8 @@
  */
 import { RedisLock } from 'pip-services4-redis-lock-node';
 
-const REDIS_URI = process.env['REDIS_URI'] || 'redis://localhost:6379';
+const REDIS_URI = process.env['REDIS_URI'];
+if (!REDIS_URI) throw new Error('Set REDIS_URI to the address of Redis, such as redis://localhost:6379.');
 
 /** Must be longer than the clock skew between hosts, and shorter than the interval between runs. */
 const MIN_HOLD_TIME_MS = 30_000;

@@ -1,4 +1,7 @@
-/** One replica of the inventory service. The container reads `config/config.yml`, or the file given with `--config`. */
+/**
+ * One replica of the inventory service. The container reads the file given with `--config`, or else `config/config.yml`,
+ * for which you must export `REDIS_SERVICE_HOST`.
+ */
 import { Descriptor, Factory } from 'pip-services4-components-node';
 import { DefaultRedisLockFactory } from 'pip-services4-redis-lock-node';
 import { GracefulProcessContainer } from 'pip-services4-redis-lock-node/container';

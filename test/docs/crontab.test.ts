@@ -141,6 +141,16 @@ suite('The printed crontab', () => {
         assert.notStrictEqual(status, 0);
     });
 
+    for (const path of [SHOP_CONFIG, 'config/config.yml']) {
+        test(`starts no job if the file lacks the host that ${path} needs`, async () => {
+            copyFileSync(join(ROOT, path), join(directory, 'shop.yml'));
+            writeVariables(variablesWithLocalRedis());
+            const { stdout, stderr, status } = await runEntry(ENTRY_WITH_CONFIG);
+            assert.include(stderr, 'the discovery entry for this key has no address');
+            assert.include({ stdout, status }, { stdout: '', status: 64 });
+        });
+    }
+
     test('starts no job if a YAML file falls back to localhost, although the file has a remote REDIS_URI', async () => {
         const yaml = read(SHOP_CONFIG).replace(/host: {{REDIS_SERVICE_HOST}}.*/, `host: ${HOST_OR_LOCALHOST}`);
         writeFileSync(join(directory, 'shop.yml'), yaml);

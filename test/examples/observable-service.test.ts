@@ -10,7 +10,10 @@ import { connectSilently } from './connectSilently';
 
 /** Starts the service on a server of its own, and waits until it listens. */
 async function startService(...nodeOptions: readonly string[]) {
-    const redis = await RedisServer.start();
+    return startServiceOn(await RedisServer.start(), nodeOptions);
+}
+
+async function startServiceOn(redis: RedisServer, nodeOptions: readonly string[] = []) {
     const env = {
         ...process.env,
         REDIS_URI: `redis://${redis.host}:${redis.port}`,
@@ -60,6 +63,15 @@ suite('The observable service', () => {
 
         service.kill('SIGTERM');
         assert.deepEqual(await once(service, 'exit'), [0, null]);
+    });
+
+    test('starts while Redis is down, and becomes ready when Redis is back', async () => {
+        const redis = await RedisServer.start();
+        await redis.kill();
+        const { url } = await startServiceOn(redis);
+        assert.strictEqual((await fetch(`${url}/live`)).status, 200);
+        await redis.restart();
+        await waitFor(async () => (await fetch(`${url}/ready`)).status, 200);
     });
 
     test('exits on SIGTERM in a cluster worker', async () => {

@@ -188,8 +188,8 @@ suite('Shop example', () => {
         await waitFor(async () => (await probe('/ready')).status, 200);
     });
 
-    test('takes its addresses from the environment, and uses localhost by default', () => {
-        const addressesWith = (env: object): string[] => {
+    test('takes its addresses from the environment, and has a default for all but the host of Redis', () => {
+        const addressesWith = (env: object): (string | null)[] => {
             const config = YamlConfigReader.readConfig(
                 new Context(),
                 project.path('shop/config/shop.yml'),
@@ -198,9 +198,9 @@ suite('Shop example', () => {
             return config
                 .getKeys()
                 .filter((name) => /\.(host|port)$/.test(name))
-                .map((name) => config.getAsString(name));
+                .map((name) => config.getAsNullableString(name));
         };
-        assert.deepEqual(addressesWith({}), ['localhost', '6379', 'localhost', '8080']);
+        assert.deepEqual(addressesWith({}), [null, '6379', 'localhost', '8080']);
         const env = { REDIS_SERVICE_HOST: 'redis', REDIS_SERVICE_PORT: '6380', HTTP_HOST: '::', HTTP_PORT: '80' };
         assert.deepEqual(addressesWith(env), Object.values(env));
     });

@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process';
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { assert } from 'chai';
@@ -6,17 +7,30 @@ import { CPU_BOUND_TIMEOUT_MS } from '../support/cpuBound';
 import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
 
+const EXAMPLES = join(__dirname, '../../examples');
+
 suite('Short examples', () => {
     /** Runs an example against a fresh server. It must exit by itself, with status 0 and nothing on stderr. */
     async function outputOf(name: string, ...nodeOptions: readonly string[]): Promise<string[]> {
         const { host, port } = await RedisServer.start();
         const env = { ...process.env, REDIS_URI: `redis://${host}:${port}`, NODE_V8_COVERAGE: '' };
-        const script = join(__dirname, '../../examples', `${name}.js`);
+        const script = join(EXAMPLES, `${name}.js`);
         const running = promisify(execFile)(process.execPath, [...nodeOptions, script], { env });
         afterTest(() => running.child.kill('SIGKILL'));
         const { stdout, stderr } = await running;
         assert.strictEqual(stderr, '');
         return stdout.trimEnd().split('\n');
+    }
+
+    for (const file of readdirSync(EXAMPLES).filter((name) => name.endsWith('.js'))) {
+        test(`${file} stops, and asks for REDIS_URI, if the address is in REDIS_URL`, async () => {
+            const env = { REDIS_URL: 'redis://redis.example.com' };
+            const running = promisify(execFile)(process.execPath, [join(EXAMPLES, file)], { env });
+            afterTest(() => running.child.kill('SIGKILL'));
+            const failure: unknown = await running.catch((error: unknown) => error);
+            assert.include(failure, { code: 1, stdout: '' });
+            assert.include(String(failure), 'Error: Set REDIS_URI');
+        });
     }
 
     test('leader-election hands leadership to the follower once the closing leader has finished its job', async () => {

@@ -26,7 +26,7 @@ suite('The printed instructions', function () {
         if (tarballs) project.env['npm_config_registry'] = await startRegistry(tarballs);
         // A release must test its own tarball, and not the version that is already on npm.
         await project.run('npm install ./*.tgz');
-        // The programs keep their default address of Redis, which leads to the test's own server.
+        // The programs keep the printed address of Redis, which leads to the test's own server.
         for (const name of Object.keys(project.env)) {
             if (/^(REDIS_|HTTP_HOST$|HOST$)/.test(name)) delete project.env[name];
         }

@@ -2,7 +2,7 @@
 
 - descriptor: "pip-services:discovery:static:default:1.0"
   redis:
-    host: {{REDIS_SERVICE_HOST}}{{#unless REDIS_SERVICE_HOST}}localhost{{/unless}}
+    host: {{REDIS_SERVICE_HOST}}
     port: {{REDIS_SERVICE_PORT}}{{#unless REDIS_SERVICE_PORT}}6379{{/unless}}
 
 - descriptor: "pip-services:credential-store:memory:default:1.0"
