@@ -107,6 +107,12 @@ suite('The printed crontab', () => {
         assert.include(await runEntry(), { stdout: '', stderr: '', status: 75 });
     });
 
+    test('skips its job if the service has the lock under the prefix that the file asks for', async () => {
+        writeVariables(printedVariables().replace("REDIS_LOCK_KEY_PREFIX=''", "REDIS_LOCK_KEY_PREFIX='shop:'"));
+        await server.client.set('shop:report', 'service', 'PX', 600_000);
+        assert.include(await runEntry(), { stdout: '', stderr: '', status: 75 });
+    });
+
     for (const [mistake, variables] of [
         ['calls the address REDIS_URL', () => printedVariables().replace('REDIS_URI=', 'REDIS_URL=')],
         ['is empty', () => ''],
