@@ -20,9 +20,8 @@ export class Replica {
     readonly exited: Promise<number | null>;
     /** Resolves when the container has opened all its components. */
     readonly started: Promise<void>;
-    /** When each order was sent, by its trace id. Times come from `performance.now()`. */
-    readonly orderTimes = new Map<string, number>();
     readonly #process: ChildProcess;
+    #orderCount = 0;
 
     /** @param env values for the placeholders in `config/config.yml` */
     constructor(
@@ -48,9 +47,7 @@ export class Replica {
     /** Orders one item. The trace id starts with the replica's name and a slash. */
     async order(signal?: AbortSignal): Promise<{ status?: number; code?: string }> {
         const uri = /Listening on (\S+)/.exec(this.log)?.[1];
-        const traceId = `${this.name}/${this.orderTimes.size + 1}`;
-        this.orderTimes.set(traceId, performance.now());
-        const headers = { 'x-trace-id': traceId };
+        const headers = { 'x-trace-id': `${this.name}/${++this.#orderCount}` };
         const sent = request(`${uri}/orders/${SKU}`, { method: 'POST', headers, signal }).end();
         const [response] = (await once(sent, 'response')) as [IncomingMessage];
         const { code } = (await json(response)) as { code?: string };

@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Deployment } from './Deployment';
-import { countOverlaps, type Update } from './overlaps';
 import type { Replica } from './Replica';
 import type { Row } from './timeline';
 import type { Access } from './Warehouse';
@@ -26,17 +25,13 @@ export class Sale {
         this.#options = options;
     }
 
-    get updates(): Update[] {
-        const { warehouse, replicas } = this.#deployment;
-        const orderTimes = new Map(replicas.flatMap((replica) => [...replica.orderTimes]));
-        return warehouse.accesses.map((access) => ({
-            ...access,
-            orderedAt: orderTimes.get(access.traceId) ?? access.from,
-        }));
-    }
-
+    /** The number of accesses that began while another one was in progress. */
     get overlaps(): number {
-        return countOverlaps(this.updates);
+        const { accesses } = this.#deployment.warehouse;
+        const overlapping = accesses.filter(({ from }, index) =>
+            accesses.slice(0, index).some(({ to = Infinity }) => from < to),
+        );
+        return overlapping.length;
     }
 
     /** Whether every item was sold exactly once, one order at a time. */

@@ -1,7 +1,6 @@
 /** `npm start`: runs the same sale on three replicas of the inventory service, without the lock and then with it. */
 import { redisBinary } from '../../test/support/redisBinary';
 import { Deployment, type DeploymentOptions } from './Deployment';
-import { canStallsExplainOverlaps } from './overlaps';
 import { Sale } from './Sale';
 import { drawTimeline } from './timeline';
 
@@ -53,10 +52,11 @@ async function main(): Promise<void> {
     console.log('\n2. With the lock. One replica is killed while holding it, and the others');
     console.log(`   continue when its TTL of ${LOCK_TTL_MS / 1000} s expires.\n`);
     const sale = await runSale('redis', KILL_AT_STOCK);
-    if (canStallsExplainOverlaps(sale.updates, LOCK_TTL_MS)) {
-        throw new Error('This result says nothing about the lock, because a replica may have stalled beyond the TTL.');
+    if (!sale.isExact) {
+        throw new Error(
+            'The stock was not protected. Either the lock has a fault, or a replica stalled beyond the TTL.',
+        );
     }
-    if (!sale.isExact) throw new Error('The lock failed to protect the stock.');
 }
 
 main().catch((error: Error) => {

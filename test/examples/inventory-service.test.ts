@@ -4,7 +4,6 @@ import { assert } from 'chai';
 import { Redis } from 'ioredis';
 import { ConfigParams, Context, Descriptor, References } from 'pip-services4-components-node';
 import { Deployment, type DeploymentOptions } from '../../examples/demo/Deployment';
-import { canStallsExplainOverlaps } from '../../examples/demo/overlaps';
 import { SKU, type Replica } from '../../examples/demo/Replica';
 import { Sale } from '../../examples/demo/Sale';
 import { drawTimeline } from '../../examples/demo/timeline';
@@ -17,11 +16,9 @@ import { connectSilently } from './connectSilently';
 
 const LOCK_KEY = `stock:${SKU}`;
 
-/** The locks never expire on their own during a test. */
-const LOCK_TTL_MS = 600_000;
-
+/** Starts a deployment whose locks never expire on their own during a test. */
 async function deploy(replicas: number, lockKind: DeploymentOptions['lockKind']): Promise<[Deployment, Redis]> {
-    const deployment = await Deployment.start({ replicas, lockKind, lockTtl: LOCK_TTL_MS });
+    const deployment = await Deployment.start({ replicas, lockKind, lockTtl: 600_000 });
     afterTest(() => deployment.stop());
     const { host, port } = deployment.redis;
     const redis = new Redis({ host, port, password: deployment.redisPassword });
@@ -49,31 +46,6 @@ suite('Inventory service example', () => {
         assert.strictEqual(sale.sold, 2);
         assert.isAbove(sale.overlaps, 0);
         assert.isFalse(sale.isExact);
-        assert.isFalse(canStallsExplainOverlaps(sale.updates, LOCK_TTL_MS));
-    });
-
-    test('does not blame the lock if an order stalls until its lock has expired', async () => {
-        const [deployment, redis] = await deploy(2, 'redis');
-        const sale = new Sale(deployment, { stock: 1, latency: () => 0 });
-        const finished = sale.run();
-        const resume = stallReads(deployment);
-        await waitFor(() => deployment.warehouse.accesses.length, 1);
-        // The service's own TTL is long, so that it does not give up on the stalled read.
-        const shortenedTtl = 500;
-        await redis.pexpire(LOCK_KEY, shortenedTtl);
-        await waitFor(() => deployment.warehouse.accesses.length, 2);
-        resume();
-        await finished;
-        assert.strictEqual(sale.overlaps, 1);
-        assert.isTrue(canStallsExplainOverlaps(sale.updates, shortenedTtl));
-    });
-
-    test('blames the lock only if two orders overlap while both are younger than the TTL', () => {
-        const update = (orderedAt: number, from: number, to: number) => ({ traceId: 'a', orderedAt, from, to });
-        const stalledAndNext = [update(0, 10, 150), update(110, 120, 130)];
-        assert.isTrue(canStallsExplainOverlaps(stalledAndNext, 100));
-        const bothYoung = [update(200, 210, 230), update(200, 220, 240)];
-        assert.isFalse(canStallsExplainOverlaps([...stalledAndNext, ...bothYoung], 100));
     });
 
     test('sells exactly the stock with the lock, even if a replica is killed while holding it', async () => {
