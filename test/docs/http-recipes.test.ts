@@ -1,6 +1,7 @@
 /** Runs the recipe for HTTP routes as printed, on the real Express and Fastify. */
 import { EventEmitter, once } from 'node:events';
 import {
+    Agent,
     createServer,
     request as httpRequest,
     type ClientRequest,
@@ -60,7 +61,7 @@ async function listen(server: Server): Promise<(sku?: number, id?: string) => Cl
     afterTest(() => server.close().closeAllConnections());
     const { port } = server.address() as AddressInfo;
     const headers = { 'content-type': 'application/json' };
-    const options = { host: '127.0.0.1', port, headers, method: 'POST', agent: false };
+    const options = { host: '127.0.0.1', port, headers, method: 'POST', agent: new Agent({ keepAlive: true }) };
     return (sku = 1, id = '42') =>
         httpRequest({ ...options, path: `/orders/${id}/items` })
             .on('error', () => undefined)
@@ -70,6 +71,12 @@ async function listen(server: Server): Promise<(sku?: number, id?: string) => Cl
 async function responseTo(request: ClientRequest): Promise<{ status?: number; body: string }> {
     const [response] = (await once(request, 'response')) as [IncomingMessage];
     return { status: response.statusCode, body: await text(response) };
+}
+
+/** Answers a request whose route is still running, as a timeout middleware does. Returns that request. */
+function answer(response: ServerResponse, status: number): IncomingMessage {
+    response.writeHead(status).end();
+    return response.req;
 }
 
 for (const [framework, createApp] of [
@@ -191,6 +198,20 @@ for (const [framework, createApp] of [
             assert.deepEqual(outcomes, ['LOCK_ABORTED']);
         });
 
+        test('adds the item once, and keeps the connection, if a timeout answers 503 and the client retries', async () => {
+            const holder = await lock.acquire(null, KEY);
+            const first = responseTo(post());
+            await waitForWaiters(lock, KEY, 1);
+            const { socket } = answer(responses[0] ?? assert.fail(), 503);
+            assert.include(await first, { status: 503 });
+            const retry = responseTo(post());
+            await waitFor(() => responses.length, 2);
+            await holder.release();
+            assert.include(await retry, { status: 200 });
+            assert.lengthOf(savedOrder.items, 1);
+            assert.strictEqual(responses[1]?.req.socket, socket);
+        });
+
         test('holds the lock until the work has ended, although the client has left', async () => {
             const gate = new EventEmitter();
             work = () => once(gate, 'open');
@@ -206,6 +227,26 @@ for (const [framework, createApp] of [
         });
     });
 }
+
+suite('disconnectSignal', () => {
+    for (const [status, isAborted] of [
+        [202, false],
+        [400, true],
+        [503, true],
+    ] as const) {
+        test(`${isAborted ? 'aborts' : 'does not abort'} after ${status}, whether it is called before or after that response`, async () => {
+            const code = `${recipeWith('function disconnectSignal')} return disconnectSignal;`;
+            const disconnectSignal = (await runRecipe(code, {})) as (response: ServerResponse) => AbortSignal;
+            const server = createServer();
+            (await listen(server))();
+            const [, response] = (await once(server, 'request')) as [IncomingMessage, ServerResponse];
+            const earlySignal = disconnectSignal(response);
+            answer(response, status);
+            await once(response, 'close');
+            assert.deepEqual([earlySignal.aborted, disconnectSignal(response).aborted], [isAborted, isAborted]);
+        });
+    }
+});
 
 suite('The recipe that locks an HTTP route, under HTTP/2', () => {
     for (const moment of ['before the handler starts', 'while it waits']) {
