@@ -1,4 +1,4 @@
-/** Runs the recipe for HTTP routes as printed, on the real Express and Fastify. */
+/** Runs the recipes for HTTP routes as printed, on the real Express and Fastify. */
 import { EventEmitter, once } from 'node:events';
 import {
     Agent,
@@ -56,14 +56,14 @@ async function onFastify(scope: object, middleware: Middleware): Promise<Server>
 }
 
 /** Starts the server, and returns a function that posts an item, by default to order 42. */
-async function listen(server: Server): Promise<(sku?: number, id?: string) => ClientRequest> {
+async function listen(server: Server, action = 'items'): Promise<(sku?: number, id?: string) => ClientRequest> {
     await once(server.listen(0, '127.0.0.1'), 'listening');
     afterTest(() => server.close().closeAllConnections());
     const { port } = server.address() as AddressInfo;
     const headers = { 'content-type': 'application/json' };
     const options = { host: '127.0.0.1', port, headers, method: 'POST', agent: new Agent({ keepAlive: true }) };
     return (sku = 1, id = '42') =>
-        httpRequest({ ...options, path: `/orders/${id}/items` })
+        httpRequest({ ...options, path: `/orders/${id}/${action}` })
             .on('error', () => undefined)
             .end(JSON.stringify({ sku }));
 }
@@ -227,6 +227,43 @@ for (const [framework, createApp] of [
         });
     });
 }
+
+suite('The Express route of the page on shutdown', () => {
+    for (const mishap of ['a timeout answers 503', 'the client gives up']) {
+        test(`refunds once if ${mishap}, and the client retries`, async () => {
+            const lock = await openLock({}, new MemoryStore());
+            const holder = await lock.acquire(null, KEY);
+            const refunds: number[] = [];
+            const app = express().set('env', 'test');
+            await runRecipe(['function disconnectSignal', 'app.listen(3000)'].map(recipeWith).join(''), {
+                lock,
+                payments: { refund: (id: number) => refunds.push(id) },
+                app: { post: app.post.bind(app), listen: () => undefined },
+                closeServerOnSignal: () => undefined,
+            });
+            const responses: ServerResponse[] = [];
+            const server = createServer(app).on('request', (_, response) => responses.push(response));
+            const post = await listen(server, 'refund');
+
+            const first = post();
+            await waitForWaiters(lock, KEY, 1);
+            const firstResponse = responses[0] ?? assert.fail();
+            if (mishap === 'the client gives up') {
+                first.destroy();
+                await once(firstResponse, 'close');
+            } else {
+                answer(firstResponse, 503);
+                await responseTo(first);
+            }
+            const retry = responseTo(post());
+            await waitFor(() => responses.length, 2);
+            await holder.release();
+            assert.include(await retry, { status: 200 });
+            assert.deepEqual(refunds, [42]);
+            assert.strictEqual(firstResponse.req.socket.destroyed, mishap === 'the client gives up');
+        });
+    }
+});
 
 suite('disconnectSignal', () => {
     for (const [status, isAborted] of [

@@ -179,6 +179,8 @@ suite('Packed package', function () {
         project.write('out/nest.mjs', nest.replace('// The recipe goes here.', recipeWith('useGlobalInterceptors')));
         const express = blocksOf('docs/shutdown.md', 'js').find((block) => block.includes('app.listen(3000)'));
         project.write('out/interruptRoute.mjs', `${INTERRUPT_ROUTE}${express}`);
+        const helper = blocksOf('docs/recipes.md', 'js').find((block) => block.startsWith('// disconnectSignal.mjs'));
+        project.write('out/disconnectSignal.mjs', helper ?? assert.fail());
     });
 
     suiteTeardown(async () => {
