@@ -5,8 +5,8 @@ import { RunningWork, type RedisLock } from 'pip-services4-redis-lock-node';
 import { Command, CommandSet } from 'pip-services4-rpc-node';
 import type { Database } from './Database.js';
 
-/** Outlasts the lock of a crashed replica, and fits into a shutdown. */
-const DEFAULT_LOCK_TIMEOUT_MS = 15000;
+/** Leaves time for the work before the toolkit's HTTP client gives up, which it does after 10 s by default. */
+const DEFAULT_LOCK_TIMEOUT_MS = 8000;
 
 interface Order {
     id: string;

@@ -12,6 +12,7 @@ import { ConfigParams, Context, type Descriptor, type IConfigurable } from 'pip-
 import { YamlConfigReader } from 'pip-services4-config-node';
 import { ConsumerProject } from '../docs/ConsumerProject';
 import { blocksOf, PAGES, read, ROOT } from '../docs/pages';
+import { replyOrGiveUp } from '../docs/toolkitClient';
 import { CPU_BOUND_TIMEOUT_MS } from '../support/cpuBound';
 import { openLock } from '../support/locks';
 import { waitForWaiters } from '../support/lockState';
@@ -135,6 +136,23 @@ suite('Shop example', () => {
         const reply = await replica.addItem('42', 'tea');
         assert.nestedInclude(reply, { status: 409, 'body.code': 'LOCK_TIMEOUT' });
         assert.match(JSON.stringify(reply.body), /\b0 ms/);
+    });
+
+    test("adds an item once if the toolkit's client waits through a long outage, and then retries", async () => {
+        const failing = await RedisServer.start();
+        project.write('shop/test.yml', readCopy('config/shop.yml').replace(/.*shop:job:.*/, ''));
+        const replica = await ShopReplica.start(project.path('shop'), 'test.yml', postgres, failing);
+        // The holder only shows when the request has begun to wait. The restart removes it.
+        await failing.client.set('order:42', 'another holder');
+        const first = replica.addItem('42', 'tea');
+        await waitForWaiters(await openLock(failing.settings), 'order:42', 1);
+        await failing.kill();
+        const reply = await replyOrGiveUp(first);
+        await failing.restart();
+        await waitFor(async () => (await fetch(`${replica.url}/ready`)).status, 200);
+        await Promise.all([first, replica.addItem('42', 'tea')]);
+        assert.deepEqual(await orders(), { 42: ['tea'] });
+        assert.propertyVal(reply, 'status', 503);
     });
 
     test("stores the request's trace id with the lock, or else a new one", async () => {
