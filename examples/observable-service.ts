@@ -109,8 +109,10 @@ const runningRequests = new RunningWork();
 
 const server = createServer((request, response) => {
     // During shutdown, each response closes its connection. A busy keep-alive connection would keep the server open.
-    const respond = (status: number): void =>
-        void response.writeHead(status, server.listening ? {} : { connection: 'close' }).end();
+    const respond = (status: number): void => {
+        response.writeHead(status, server.listening ? {} : { connection: 'close' });
+        response.end();
+    };
     if (request.url === '/metrics') return prometheus.getMetricsRequestHandler(request, response);
     void runningRequests.run(() => route(request, response).catch(statusOf).then(respond));
 });

@@ -78,7 +78,8 @@ export class InventoryEndpoint implements IOpenable {
         const handled = this.#route(request).then(([status, body]) => {
             // A keep-alive connection would delay the shutdown and bring in more requests.
             if (!this.isOpen()) response.setHeader('connection', 'close');
-            response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body));
+            response.writeHead(status, { 'content-type': 'application/json' });
+            response.end(JSON.stringify(body));
             this.#inFlight.delete(handled);
         });
         this.#inFlight.add(handled);

@@ -4,7 +4,7 @@ import { assert } from 'chai';
 import { Redis } from 'ioredis';
 import { ConfigParams, Context, Descriptor, References } from 'pip-services4-components-node';
 import { Deployment, type DeploymentOptions } from '../../examples/demo/Deployment';
-import { SKU, type Replica } from '../../examples/demo/Replica';
+import { Replica, SKU } from '../../examples/demo/Replica';
 import { Sale } from '../../examples/demo/Sale';
 import { drawTimeline } from '../../examples/demo/timeline';
 import { Warehouse } from '../../examples/demo/Warehouse';
@@ -116,6 +116,15 @@ suite('Inventory service example', () => {
         stallReads(deployment);
         assert.deepEqual(await replica.order(), { status: 500, code: 'INTERNAL_ERROR' });
         await waitFor(() => replica.log.includes('aborted due to timeout'));
+    });
+
+    test('answers after restify has been loaded', async () => {
+        const [{ warehouse }] = await deploy(0, 'null');
+        const NODE_OPTIONS = `--require "${require.resolve('./imitateRestify')}"`;
+        const replica = new Replica('replica', { NODE_OPTIONS, LOCK_KIND: 'null', WAREHOUSE_URI: warehouse.uri });
+        afterTest(() => replica.kill('SIGKILL'));
+        await replica.started;
+        assert.deepEqual(await replica.order(), { status: 409, code: 'SOLD_OUT' });
     });
 
     suite('graceful shutdown', () => {

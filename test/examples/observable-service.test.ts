@@ -74,6 +74,11 @@ suite('The observable service', () => {
         await waitFor(async () => (await fetch(`${url}/ready`)).status, 200);
     });
 
+    test('answers after restify has been loaded', async () => {
+        const { url } = await startService('--require', join(__dirname, 'imitateRestify.js'));
+        assert.strictEqual((await fetch(`${url}/live`)).status, 200);
+    });
+
     test('exits on SIGTERM in a cluster worker', async () => {
         const { service } = await startService(require.resolve('../support/clusterPrimary'));
         service.kill('SIGTERM');
