@@ -89,7 +89,9 @@ async function route(request: IncomingMessage, response: ServerResponse): Promis
             () => 503,
         );
     }
-    const [, from, to] = /^POST \/transfers\/(\d+)\/(\d+)$/.exec(`${request.method} ${request.url}`) ?? [];
+    // An id has no leading zeros, or 7 and 007 would take different locks for the same account.
+    const [, from, to] =
+        /^POST \/transfers\/(0|[1-9]\d*)\/(0|[1-9]\d*)$/.exec(`${request.method} ${request.url}`) ?? [];
     if (from === undefined || to === undefined) return 404;
     const clientLeft = new AbortController();
     response.once('close', () => clientLeft.abort());

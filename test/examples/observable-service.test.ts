@@ -79,6 +79,13 @@ suite('The observable service', () => {
         assert.strictEqual((await fetch(`${url}/live`)).status, 200);
     });
 
+    test('refuses another spelling of an account, which would take another lock', async () => {
+        const { url } = await startService();
+        for (const accounts of ['007/9', '7/09', '00/9']) {
+            assert.strictEqual((await fetch(`${url}/transfers/${accounts}`, { method: 'POST' })).status, 404, accounts);
+        }
+    });
+
     test('exits on SIGTERM in a cluster worker', async () => {
         const { service } = await startService(require.resolve('../support/clusterPrimary'));
         service.kill('SIGTERM');
