@@ -4,10 +4,10 @@
  */
 import { subscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
-import { Controller, Get, Module } from '@nestjs/common';
+import { Controller, Get, Inject, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
-import { AppLock, lockProvider } from './AppLock.js';
+import { AppLock, LockModule } from './AppLock.js';
 import { observeShutdown } from './interruptedWork.js';
 import { ReportJob } from './ReportJob.js';
 
@@ -26,13 +26,25 @@ class Routes {
 Controller()(Routes);
 for (const name of ['busy', 'invalid']) Get(name)(Routes.prototype, name, { value: Routes.prototype[name] });
 
+class OrderService {
+    constructor(lock) {
+        this.lock = lock;
+    }
+}
+Inject(AppLock)(OrderService, undefined, 0);
+
+// oxlint-disable-next-line typescript/no-extraneous-class -- A module of NestJS is an empty class.
+class OrdersModule {}
+Module({ providers: [OrderService] })(OrdersModule);
+
 class AppModule {
     /** Leaves a timer running, so that the process ends only if the recipe ends it. */
     onModuleInit() {
         setInterval(() => undefined, 1000);
     }
 }
-Module({ imports: [ScheduleModule.forRoot()], controllers: [Routes], providers: [lockProvider, ReportJob] })(AppModule);
+const imports = [ScheduleModule.forRoot(), LockModule, OrdersModule];
+Module({ imports, controllers: [Routes], providers: [ReportJob] })(AppModule);
 
 const app = await NestFactory.create(AppModule, { logger: false });
 // The recipe goes here.
@@ -53,6 +65,16 @@ const scenarios = {
     async job() {
         observeShutdown(() => job.fireOnTick());
         await job.fireOnTick();
+    },
+
+    /** The job and the service are in different modules. */
+    async nested() {
+        await app.get(ReportJob).lock.withLock(null, 'order:42', async (lease) => {
+            const orders = app.get(OrderService);
+            await orders.lock.tryWithLock(lease, 'order:42', () => console.log('tryWithLock has run'));
+            await orders.lock.withLock(lease, 'order:42', { timeout: 0 }, () => console.log('withLock has run'));
+        });
+        process.kill(process.pid, 'SIGTERM');
     },
 
     async outage() {

@@ -399,6 +399,10 @@ suite('Packed package', function () {
                 ]);
             });
 
+            test('the NestJS recipe gives two modules one client, so that a nested call re-enters', () => {
+                assert.include(project.node('out/nest.mjs', 'nested'), 'tryWithLock has run\nwithLock has run\n');
+            });
+
             test('the NestJS recipe logs an outage and its end, but not every lock', () => {
                 const output = project.node('out/nest.mjs', 'outage');
                 assert.match(output, /^warn RedisLock Lost the connection to Redis/m);
