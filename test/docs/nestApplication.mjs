@@ -7,6 +7,7 @@ import { once } from 'node:events';
 import { Controller, Get, Inject, Module } from '@nestjs/common';
 import { NestFactory } from '@nestjs/core';
 import { ScheduleModule, SchedulerRegistry } from '@nestjs/schedule';
+import { RunningWork } from 'pip-services4-redis-lock-node';
 import { AppLock, LockModule } from './AppLock.js';
 import { observeShutdown } from './interruptedWork.js';
 import { ReportJob } from './ReportJob.js';
@@ -27,15 +28,26 @@ Controller()(Routes);
 for (const name of ['busy', 'invalid']) Get(name)(Routes.prototype, name, { value: Routes.prototype[name] });
 
 class OrderService {
+    work = process.argv.includes('--work-in-service') ? new RunningWork() : undefined;
+
     constructor(lock) {
         this.lock = lock;
+    }
+
+    ship(id) {
+        const ship = () => this.lock.withLock(null, `order:${id}`, () => console.log(`Shipped order ${id}`));
+        return this.work?.run(ship) ?? ship();
+    }
+
+    async onModuleDestroy() {
+        await this.work?.close();
     }
 }
 Inject(AppLock)(OrderService, undefined, 0);
 
 // oxlint-disable-next-line typescript/no-extraneous-class -- A module of NestJS is an empty class.
-class OrdersModule {}
-Module({ providers: [OrderService] })(OrdersModule);
+class ReportsModule {}
+Module({ providers: [ReportJob] })(ReportsModule);
 
 class AppModule {
     /** Leaves a timer running, so that the process ends only if the recipe ends it. */
@@ -43,8 +55,8 @@ class AppModule {
         setInterval(() => undefined, 1000);
     }
 }
-const imports = [ScheduleModule.forRoot(), LockModule, OrdersModule];
-Module({ imports, controllers: [Routes], providers: [ReportJob] })(AppModule);
+const imports = [ScheduleModule.forRoot(), LockModule, ReportsModule];
+Module({ imports, controllers: [Routes], providers: [OrderService] })(AppModule);
 
 const app = await NestFactory.create(AppModule, { logger: false });
 // The recipe goes here.
@@ -75,6 +87,14 @@ const scenarios = {
             await orders.lock.withLock(lease, 'order:42', { timeout: 0 }, () => console.log('withLock has run'));
         });
         process.kill(process.pid, 'SIGTERM');
+    },
+
+    /** The job's work sends the signal, and then calls a service whose module NestJS has already destroyed. */
+    async orders() {
+        observeShutdown(async () => {
+            for (let id = 1; id <= 10; id++) await app.get(OrderService).ship(id);
+        });
+        await job.fireOnTick();
     },
 
     async outage() {
