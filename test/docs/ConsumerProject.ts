@@ -51,6 +51,7 @@ export class ConsumerProject {
             'pg',
             '@types/pg',
             '@nestjs',
+            'bullmq',
             'rxjs',
             'express',
         ]) {

@@ -49,6 +49,32 @@ Inject(AppLock)(OrderService, undefined, 0);
 class ReportsModule {}
 Module({ providers: [ReportJob] })(ReportsModule);
 
+/** Only one scenario needs BullMQ, which is slow to load. */
+async function createImportsModule() {
+    const { BullModule, getQueueToken } = await import('@nestjs/bullmq');
+    const { ImportProcessor } = await import('./ImportProcessor.js');
+
+    class ImportsModule {
+        constructor(queue) {
+            this.queue = queue;
+        }
+
+        /** Delays the rest of the shutdown, as a slow module would, for as long as the worker takes jobs. */
+        async beforeApplicationShutdown() {
+            const { worker } = app.get(ImportProcessor);
+            while (worker.isRunning() && (await this.queue.getJobCountByTypes('waiting', 'active')) > 0);
+            console.log(JSON.stringify(await this.queue.getJobCounts('waiting', 'active', 'failed')));
+        }
+    }
+    Inject(getQueueToken('imports'))(ImportsModule, undefined, 0);
+    const connection = { host: '127.0.0.1', port: Number(process.argv[3]) };
+    const queue = BullModule.registerQueue({ name: 'imports', connection });
+    // The work of a queued job ends when the first RunningWork closes, which must be while this module is destroyed.
+    const work = { provide: 'work', useValue: { onModuleDestroy: () => new RunningWork().close() } };
+    Module({ imports: [queue], providers: [ImportProcessor, work] })(ImportsModule);
+    return ImportsModule;
+}
+
 class AppModule {
     /** Leaves a timer running, so that the process ends only if the recipe ends it. */
     onModuleInit() {
@@ -56,6 +82,7 @@ class AppModule {
     }
 }
 const imports = [ScheduleModule.forRoot(), LockModule, ReportsModule];
+if (process.argv[2] === 'queue') imports.unshift(await createImportsModule());
 Module({ imports, controllers: [Routes], providers: [OrderService] })(AppModule);
 
 const app = await NestFactory.create(AppModule, { logger: false });
@@ -103,6 +130,15 @@ const scenarios = {
         );
         await lock.withLock(null, 'order:42', () => undefined);
         process.kill(process.pid, 'SIGTERM');
+    },
+
+    /** The work of the first queued job sends the signal. */
+    async queue() {
+        const { queue } = app.get(imports[0]);
+        observeShutdown();
+        await queue.addBulk(
+            Array.from({ length: 200 }, (_, id) => ({ name: 'import', data: { key: `import:${id}` } })),
+        );
     },
 
     async requests() {

@@ -316,7 +316,7 @@ suite('Packed package', function () {
     /** These files of the shop need the declarations of pg, which TypeScript 5.4 rejects. */
     const USING_PG = ['shop.ts', 'ArchiveJob.ts', 'Database.ts', 'OrderService.ts'];
     /** The declarations of NestJS and RxJS take TypeScript 5.4 several seconds to check. */
-    const USING_NEST = ['AppLock.ts', 'ReportJob.ts'];
+    const USING_NEST = ['AppLock.ts', 'ReportJob.ts', 'ImportProcessor.ts'];
     const TOOLCHAINS = [
         {
             title: 'with TypeScript 5.4 as CommonJS',
@@ -432,6 +432,14 @@ suite('Packed package', function () {
                 const isForbidden = proseOf('docs/shutdown.md').includes('Do not give one to the services');
                 const output = project.node('out/nest.mjs', 'orders', ...(isForbidden ? [] : ['--work-in-service']));
                 assert.include(output, 'Shipped order 10\nSent the report\nClosing the lock\n');
+            });
+
+            test('the NestJS processor finishes its running jobs, and leaves the others in the queue', () => {
+                const output = project.node('out/nest.mjs', 'queue', String(server.port));
+                const [counts = assert.fail(output)] = /^\{.*\}$/m.exec(output) ?? [];
+                const { waiting, ...unfinished } = JSON.parse(counts) as { waiting: number };
+                assert.deepEqual(unfinished, { active: 0, failed: 0 });
+                assert.isAtLeast(waiting, 195);
             });
         });
     }
