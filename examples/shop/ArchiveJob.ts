@@ -49,7 +49,7 @@ export class ArchiveJob {
         await this.lock.tryWithLock(null, 'archive', async (lease) => {
             // Work out the period only once, because the job can end in the next period.
             const period = new Date(Math.floor(Date.now() / PERIOD_MS) * PERIOD_MS);
-            const run = ['archive', period];
+            const run = [lease.key, period];
             const rows = await this.database.query('SELECT 1 FROM completed_runs WHERE job = $1 AND period = $2', run);
             if (rows.length > 0) return;
             for (let batch = 1; batch <= 3; batch++) {

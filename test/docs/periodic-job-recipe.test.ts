@@ -37,15 +37,15 @@ suite('The periodic job recipe', () => {
     let second: Replica;
     let late: Replica;
 
-    async function startReplica(clockOffsetMs: number): Promise<Replica> {
+    async function startReplica(clockOffsetMs: number, key = 'report'): Promise<Replica> {
         const timer = new ManualTimer();
         const send = async (): Promise<void> => {
             runs++;
             await duringJob();
         };
-        const recipe = withLongPoolTimeouts(recipeWith('sendReportIfDue'));
+        const recipe = withLongPoolTimeouts(recipeWith('sendReportIfDue')).replace("null, 'report'", `null, '${key}'`);
         const result = await runRecipe(`${recipe} return [pool, stopReports];`, {
-            lock: await openLock(redis.settings),
+            lock: await openLock({ ...redis.settings, 'options.key_prefix': 'locks:' }),
             process: { env: { POSTGRES_URI: postgresUri } },
             reports: { send },
             console: { error: (...args: unknown[]) => errors.push(format(...args)) },
@@ -104,9 +104,15 @@ suite('The periodic job recipe', () => {
         assert.deepEqual(await outcome(), { runs: 2, hours: [1, 2], errors: [] });
     });
 
+    test('runs a second job whose copy of the code differs only in its lock key', async () => {
+        const cleanup = await startReplica(0, 'cleanup');
+        for (const { timer } of [first, cleanup, first, cleanup]) await timer.tick();
+        assert.deepEqual(await outcome(), { runs: 2, hours: [1], errors: [] });
+    });
+
     test('holds the lock from before it reads the record until it has written it', async () => {
         const locked: string[] = [];
-        beforeStatement = async (verb) => (await redis.client.exists('report')) && locked.push(verb);
+        beforeStatement = async (verb) => (await redis.client.exists('locks:report')) && locked.push(verb);
         await first.timer.tick();
         assert.deepEqual(locked, ['SELECT', 'INSERT']);
     });

@@ -245,7 +245,7 @@ suite('Shop example', () => {
         let duringBatch: () => unknown;
 
         /** Loads the job with a clock, a timer and batches that the test controls. */
-        async function openJob(): Promise<{ job: Job; timer: ManualTimer }> {
+        async function openJob(key = 'archive'): Promise<{ job: Job; timer: ManualTimer }> {
             const timer = new ManualTimer();
             const load = createRequire(project.path('shop/obj/ArchiveJob.js'));
             const replacements: Record<string, object> = {
@@ -263,7 +263,8 @@ suite('Shop example', () => {
                     static override now = (): number => now;
                 },
             };
-            const module = compileFunction(readCopy('obj/ArchiveJob.js'), Object.keys(scope));
+            const code = readCopy('obj/ArchiveJob.js').replace("null, 'archive'", `null, '${key}'`);
+            const module = compileFunction(code, Object.keys(scope));
             Reflect.apply(module, undefined, Object.values(scope));
 
             const lock = await openLock(redis.settings);
@@ -293,6 +294,13 @@ suite('Shop example', () => {
             const run = [1, 2, 3].map((batch) => `Archived batch ${batch}`);
             assert.deepEqual(log, [...run, ...run, ...run]);
             assert.deepEqual(await recordedHours(), [1, 2, 3]);
+        });
+
+        test('runs a second job whose copy of the code differs only in its lock key', async () => {
+            const jobs = await Promise.all([openJob(), openJob('cleanup')]);
+            for (const { timer } of [...jobs, ...jobs]) await timer.tick();
+            const run = [1, 2, 3].map((batch) => `Archived batch ${batch}`);
+            assert.deepEqual(log, [...run, ...run]);
         });
 
         test('is skipped by a replica while another runs it', async () => {
