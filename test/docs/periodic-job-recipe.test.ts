@@ -37,33 +37,46 @@ suite('The periodic job recipe', () => {
     let second: Replica;
     let late: Replica;
 
-    async function startReplica(clockOffsetMs: number, key = 'report'): Promise<Replica> {
-        const timer = new ManualTimer();
-        const send = async (): Promise<void> => {
-            runs++;
-            await duringJob();
-        };
-        const recipe = withLongPoolTimeouts(recipeWith('sendReportIfDue')).replace("null, 'report'", `null, '${key}'`);
-        const result = await runRecipe(`${recipe} return [pool, stopReports];`, {
-            lock: await openLock({ ...redis.settings, 'options.key_prefix': 'locks:' }),
+    const errorLog = { error: (...args: unknown[]) => errors.push(format(...args)) };
+
+    async function createPool(): Promise<Pool> {
+        const recipe = withLongPoolTimeouts(recipeWith('// pool.mjs'));
+        const pool = (await runRecipe(`${recipe} return pool;`, {
             process: { env: { POSTGRES_URI: postgresUri } },
-            reports: { send },
-            console: { error: (...args: unknown[]) => errors.push(format(...args)) },
-            ...timer.globals,
-            Date: class extends Date {
-                static override now = (): number => now + clockOffsetMs;
-            },
-        });
-        const [pool, stop] = result as [Pool, Replica['stop']];
+            console: errorLog,
+        })) as Pool;
         afterTest(() => pool.ending || pool.end());
         const query = pool.query.bind(pool);
-        Object.assign(pool, {
+        return Object.assign(pool, {
             async query(sql: string, values: unknown[]) {
                 await beforeStatement(sql.slice(0, sql.indexOf(' ')));
                 return query(sql, values);
             },
         });
-        return { pool, timer, stop };
+    }
+
+    async function startJob(pool: Pool, key: string, clockOffsetMs = 0): Promise<Replica> {
+        const timer = new ManualTimer();
+        const send = async (): Promise<void> => {
+            runs++;
+            await duringJob();
+        };
+        const recipe = recipeWith('sendReportIfDue').replace("null, 'report'", `null, '${key}'`);
+        const stop = await runRecipe(`${recipe} return stopReports;`, {
+            lock: await openLock({ ...redis.settings, 'options.key_prefix': 'locks:' }),
+            pool,
+            reports: { send },
+            console: errorLog,
+            ...timer.globals,
+            Date: class extends Date {
+                static override now = (): number => now + clockOffsetMs;
+            },
+        });
+        return { pool, timer, stop: stop as Replica['stop'] };
+    }
+
+    async function startReplica(clockOffsetMs: number): Promise<Replica> {
+        return startJob(await createPool(), 'report', clockOffsetMs);
     }
 
     async function tickInTurn(): Promise<void> {
@@ -105,7 +118,7 @@ suite('The periodic job recipe', () => {
     });
 
     test('runs a second job whose copy of the code differs only in its lock key', async () => {
-        const cleanup = await startReplica(0, 'cleanup');
+        const cleanup = await startJob(first.pool, 'cleanup');
         for (const { timer } of [first, cleanup, first, cleanup]) await timer.tick();
         assert.deepEqual(await outcome(), { runs: 2, hours: [1], errors: [] });
     });
@@ -163,6 +176,19 @@ suite('The periodic job recipe', () => {
         await first.timer.tick();
         await first.stop();
         assert.isFalse(first.timer.isSet);
+    });
+
+    test('lets a job write its record after another job that shares its pool has stopped', async () => {
+        const cleanup = await startJob(first.pool, 'cleanup');
+        duringJob = () => runs === 1 && cleanup.stop();
+        await tickInTurn();
+        assert.deepEqual(await outcome(), { runs: 1, hours: [1], errors: [] });
+    });
+
+    test('lets a route write through the pool after the job has stopped', async () => {
+        await first.stop();
+        const { rowCount } = await first.pool.query("INSERT INTO completed_runs VALUES ('a route', now())");
+        assert.strictEqual(rowCount, 1);
     });
 
     test('waits for the job and its record at shutdown, and stops ticking', async () => {
