@@ -138,6 +138,8 @@ suite('The configuration of the command line', () => {
             ['connections: [{ host: localhost }]', 'redis://127.example.com'],
             ['host: localhost', `redis://${SECRET}/1@redis.example.com`],
             ['host: localhost', REMOTE, { set: ['connection.port=6380'] }],
+            ['host: localhost', REMOTE, { set: ['connection.uri='] }],
+            ['connections: [{ host: localhost }]', REMOTE, { set: ['connections.0.port=6380'] }],
         ] as const) {
             test(`refuses ${parameters} beside ${JSON.stringify({ uri, ...flags })}`, async () => {
                 const message = String(await refusalOf(parameters, uri, flags));
