@@ -137,6 +137,9 @@ suite('The configuration of the command line', () => {
             ['connection: { uri: "rediss://localhost/2" }', 'rediss://10.0.0.1?unknown=1'],
             ['connections: [{ host: localhost }]', 'redis://127.example.com'],
             ['host: localhost', `redis://${SECRET}/1@redis.example.com`],
+            ['host: localhost', `redis://user:${SECRET}/+=@redis.example.com`],
+            ['host: localhost', 'redis.example.com:6379'],
+            ['host: localhost', 'redis://one:6379,two:6379'],
             ['host: localhost', REMOTE, { set: ['connection.port=6380'] }],
             ['host: localhost', REMOTE, { set: ['connection.uri='] }],
             ['connections: [{ host: localhost }]', REMOTE, { set: ['connections.0.port=6380'] }],
@@ -161,7 +164,10 @@ suite('The configuration of the command line', () => {
             ['host: localhost', 'redis://LOCALHOST:6380'],
             ['host: localhost', 'redis://127.0.1.1'],
             ['host: localhost', 'redis://[::1]'],
+            ['host: localhost', `redis://user:${SECRET}/+=@localhost`],
+            ['host: localhost', 'localhost:6379'],
             ['host: localhost', 'unix:///run/redis.sock'],
+            ['host: localhost', '/run/redis.sock'],
         ] as const) {
             test(`accepts ${parameters} beside ${JSON.stringify({ uri, ...flags })}`, async () => {
                 assert.isUndefined(await refusalOf(parameters, uri, flags));
