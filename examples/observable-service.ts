@@ -19,7 +19,7 @@ import { ConsoleSpanExporter, SimpleSpanProcessor, TracerProvider } from '@opent
 import { isLockError, isTransientError, RedisLock, RunningWork } from 'pip-services4-redis-lock-node';
 import { openTelemetry } from 'pip-services4-redis-lock-node/opentelemetry';
 
-const REDIS_URI = process.env['REDIS_URI'];
+const REDIS_URI = process.env['REDIS_URI']?.trim();
 if (!REDIS_URI) throw new Error('Set REDIS_URI to the address of Redis, such as redis://localhost:6379.');
 
 const REPORT_INTERVAL_MS = Number(process.env['REPORT_INTERVAL_MS'] ?? 60_000);

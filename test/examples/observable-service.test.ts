@@ -8,6 +8,8 @@ import { RedisServer } from '../support/RedisServer';
 import { waitFor } from '../support/waitFor';
 import { connectSilently } from './connectSilently';
 
+const SCRIPT = join(__dirname, '../../examples/observable-service.js');
+
 /** Starts the service on a server of its own, and waits until it listens. */
 async function startService(...nodeOptions: readonly string[]) {
     return startServiceOn(await RedisServer.start(), nodeOptions);
@@ -22,8 +24,7 @@ async function startServiceOn(redis: RedisServer, nodeOptions: readonly string[]
         REPORT_INTERVAL_MS: '600',
         NODE_V8_COVERAGE: '',
     };
-    const script = join(__dirname, '../../examples/observable-service.js');
-    const service = spawn(process.execPath, [...nodeOptions, script], { env });
+    const service = spawn(process.execPath, [...nodeOptions, SCRIPT], { env });
     afterTest(() => service.kill('SIGKILL'));
     let output = '';
     for (const stream of [service.stdout, service.stderr]) stream.on('data', (chunk) => (output += String(chunk)));
@@ -72,6 +73,12 @@ suite('The observable service', () => {
         assert.strictEqual((await fetch(`${url}/live`)).status, 200);
         await redis.restart();
         await waitFor(async () => (await fetch(`${url}/ready`)).status, 200);
+    });
+
+    test('stops if REDIS_URI has only the CR of a Windows line ending', async () => {
+        const service = spawn(process.execPath, [SCRIPT], { env: { REDIS_URI: '\r', PORT: '0' }, stdio: 'ignore' });
+        afterTest(() => service.kill('SIGKILL'));
+        assert.deepEqual(await once(service, 'exit'), [1, null]);
     });
 
     test('answers after restify has been loaded', async () => {
