@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { checkAftermath } from './checks';
 import type { Client } from './Client';
-import { newHost, PORT } from './network';
+import { newHost, PORT, waitForGreeting } from './network';
 import { pointName } from './privateNetwork';
 import { Relay } from './Relay';
 import type { Scenario, Stage } from './Scenario';
@@ -64,6 +64,8 @@ export const ENDPOINT_SCENARIOS: Readonly<Record<string, Scenario<EndpointWorld>
         async fault(world) {
             await world.original.freeze();
             await sleep(30_000);
+            // If another program has resumed the server, the clients have no reason to leave it, and would be blamed.
+            await waitForGreeting(world.original, 'silence');
             await world.failOver();
         },
     },
