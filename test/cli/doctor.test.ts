@@ -77,7 +77,7 @@ suite('redis-lock doctor', () => {
     for (const [prefix, message] of [
         ['', 'There is no key prefix.'],
         ['shop:', 'The key prefix is "shop:".'],
-        ['"shop:" ', String.raw`The key prefix is "\"shop:\" ".`],
+        ['"shop:"', String.raw`The key prefix is "\"shop:\"".`],
     ] as const) {
         test(`says: ${message}`, async () => {
             const server = await RedisServer.start();

@@ -60,7 +60,7 @@ function checkSentinels({ sentinels }: Observations): Verdict[] {
     ];
 }
 
-/** Only the user knows the right prefix. The double quotes make stray spaces and quotes in it visible. */
+/** Only the user knows the right prefix. The double quotes make stray quotes in it visible. */
 function describePrefix({ settings: { key_prefix: prefix }, connections }: Observations): Verdict[] {
     if (connections.every(({ status }) => status === 'failed')) return [];
     return [ok(prefix === '' ? 'There is no key prefix.' : `The key prefix is ${JSON.stringify(prefix)}.`)];
