@@ -33,7 +33,7 @@ function createContainer(yaml: string, { host, port }: RedisServer): Container {
     const container = new Container('shop');
     container.addFactory(factory);
     container.addFactory(new DefaultRedisLockFactory());
-    container.readConfigFromFile(context, path, new ConfigParams());
+    container.readConfigFromFile(context, path, ConfigParams.fromTuples('REDIS_SERVICE_HOST', host));
     return container;
 }
 
