@@ -212,6 +212,20 @@ for (const [framework, createApp] of [
             assert.strictEqual(responses[1]?.req.socket, socket);
         });
 
+        test('keeps the connection if a timeout answers 503 during the work', async () => {
+            const gate = new EventEmitter();
+            work = () => once(gate, 'open');
+            const reply = responseTo(post());
+            await waitFor(() => gate.listenerCount('open'));
+            const { socket } = answer(responses[0] ?? assert.fail(), 503);
+            await reply;
+            gate.emit('open');
+            await waitFor(() => outcomes.length);
+            work = yieldToEventLoop;
+            assert.include(await responseTo(post()), { status: 200 });
+            assert.strictEqual(responses[1]?.req.socket, socket);
+        });
+
         test('holds the lock until the work has ended, although the client has left', async () => {
             const gate = new EventEmitter();
             work = () => once(gate, 'open');
