@@ -15,6 +15,10 @@ function holderIdOf(host: string, traceId: string): string {
     return `${host}:4194303:0123456789abcdef:1;at=${Date.now() - 26.5 * 3_600_000};trace=${traceId}`;
 }
 
+function addressOf({ host, port }: RedisServer): string {
+    return `${host}:${port}`;
+}
+
 /** Parses the aligned table whose first header is given, by the positions of its headers. */
 function parseTable(output: string, firstHeader: string): Record<string, string>[] {
     const table = output.split('\n\n').find((block) => block.startsWith(firstHeader)) ?? assert.fail(output);
@@ -74,6 +78,61 @@ suite('redis-lock', () => {
             );
         }
         assert.include(parseTable(inspected, 'WAITER')[0], { MODE: 'semaphore', WEIGHT: '4' });
+    });
+
+    suite('for a key that a service holds in database 3, with the prefix "shop:"', () => {
+        const PASSWORD = 's3cret';
+
+        setup(async () => {
+            await server.client.acl('SETUSER', 'operator', 'on', `>${PASSWORD}`, '~*', '+@all');
+            const service = await openLock({ ...server.settings, 'options.db_num': 3, 'options.key_prefix': 'shop:' });
+            await service.acquire(null, 'order:42', { owner: 'job-1', ttl: 600_000 });
+        });
+
+        function lookIn(database: number, prefix: string, args: readonly string[]): Promise<CliResult> {
+            const uri = `redis://operator:${PASSWORD}@${addressOf(server)}/${database}`;
+            return runCli(args, { uri, env: { REDIS_LOCK_KEY_PREFIX: prefix } });
+        }
+
+        for (const [args, answer, exitCode] of [
+            [['inspect', 'order:42'], /^State: +free$/m, 0],
+            [['list'], /^No locks match/, 0],
+            [['release', 'order:42'], /is not held\./, 0],
+            [['release', 'order:42', '--holder', 'job-1'], /is not held by that holder/, 1],
+        ] as const) {
+            for (const [database, prefix, description] of [
+                [0, '', 'database 0; no key prefix'],
+                [3, 'store:', 'database 3; key prefix "store:"'],
+            ] as const) {
+                test(`${args.join(' ')} says that it has looked in ${description}`, async () => {
+                    const result = await lookIn(database, prefix, args);
+                    const output = exitCode === 0 ? result.stdout : result.stderr;
+                    assert.match(output, answer);
+                    assert.include(output, `Configured server: ${addressOf(server)}; ${description}.\n`);
+                    assert.notMatch(result.stdout + result.stderr, new RegExp(`operator|${PASSWORD}`));
+                    assert.strictEqual(result.exitCode, exitCode);
+                });
+            }
+        }
+
+        test('no command names the target if it finds the holder', async () => {
+            for (const args of [['inspect', 'order:42'], ['list'], ['release', 'order:42', '--holder', 'another']]) {
+                const { stdout, stderr } = await lookIn(3, 'shop:', args);
+                assert.include(stdout + stderr, 'order:42');
+                assert.notInclude(stdout + stderr, addressOf(server));
+            }
+        });
+
+        test('--json prints nothing but its JSON in another database', async () => {
+            assert.deepEqual(JSON.parse((await lookIn(0, 'shop:', ['list', '--json'])).stdout), []);
+            assert.deepEqual(JSON.parse((await lookIn(0, 'shop:', ['inspect', 'order:42', '--json'])).stdout), {
+                key: 'order:42',
+                holders: [],
+                expiresIn: 0,
+                waiters: 0,
+                firstWaiters: [],
+            });
+        });
     });
 
     suite('on a Redlock with one node down, and different values on the others', () => {
@@ -196,7 +255,10 @@ suite('redis-lock', () => {
         test('says that it cannot see the locks of other libraries', async () => {
             await writeForeignValue('old');
             const { stdout } = await cli('list', 'old');
-            assert.match(stdout, /^No locks match "old"\.\n\nLocks of other libraries.* not listed\.\n.*inspect KEY/);
+            assert.match(
+                stdout,
+                /^No locks match "old"\.\n\n.*\n\nLocks of other libraries.* not listed\.\n.*inspect KEY/,
+            );
         });
 
         test('escapes control characters', async () => {
@@ -394,7 +456,7 @@ suite('redis-lock', () => {
 
         test('succeeds on a free key', async () => {
             assert.deepEqual(await cli('release', 'order'), {
-                stdout: 'Lock "order" is not held.\n',
+                stdout: `Lock "order" is not held.\n\nConfigured server: ${addressOf(server)}; database 0; no key prefix.\n`,
                 stderr: '',
                 exitCode: 0,
             });

@@ -10,16 +10,23 @@ import {
     shortIdOf,
 } from '../format';
 import { formatTable, print, printJson } from '../output';
+import { describeTarget, type Target } from '../target';
 
 const FOREIGN_NOTE =
     'This library did not write the value of this key, so it is not shown.\n' +
     'It is either a lock of another library or application data.';
 
 /** Prints the state of one key. Unlike `list`, it also shows a key that another library has locked. */
-export async function inspect(lock: RedisLock, key: string, options: { readonly json?: boolean }): Promise<number> {
+export async function inspect(
+    lock: RedisLock,
+    target: Target,
+    key: string,
+    options: { readonly json?: boolean },
+): Promise<number> {
     const info = await lock.inspect(null, key);
     if (options.json) printJson(info);
-    else print(formatLock(info));
+    else if (info.holders.length > 0) print(formatLock(info));
+    else print(`${formatLock(info)}\n\n${await describeTarget(target)}`);
     return ExitCode.OK;
 }
 

@@ -7,6 +7,7 @@ import { forcedRelease, type LockStore, type StoredLock } from '../../store/Lock
 import { ExitCode } from '../exitCodes';
 import { formatForeignValues, formatHolders, shortIdOf } from '../format';
 import { confirm, print, printMessage } from '../output';
+import { describeTarget, type Target } from '../target';
 
 const STDIN = 0;
 const STILL_RUNNING_NOTE =
@@ -19,7 +20,7 @@ export interface ReleaseOptions {
 }
 
 /** Force-releases a lock. A value that this library did not write is never printed, and deleted only with `force`. */
-export async function release(store: LockStore, key: string, options: ReleaseOptions): Promise<number> {
+export async function release(store: LockStore, target: Target, key: string, options: ReleaseOptions): Promise<number> {
     validateKey(null, key);
     const before = await store.inspect(key);
     const { holders } = describeLock(key, before);
@@ -39,12 +40,15 @@ export async function release(store: LockStore, key: string, options: ReleaseOpt
         const selected = ownHolders.filter((holder) =>
             [shortIdOf(holder), holder.holderId, holder.owner].includes(options.holder),
         );
-        if (selected.length === 0) return fail(`Lock "${key}" is not held by that holder or owner.`);
+        if (selected.length === 0) {
+            const message = `Lock "${key}" is not held by that holder or owner.`;
+            return fail(holders.length > 0 ? message : `${message} ${await describeTarget(target)}`);
+        }
         await releaseHolders(store, key, selected);
         return ExitCode.OK;
     }
     if (ownHolders.length === 0) {
-        print(`Lock "${key}" is not held.`);
+        print(`Lock "${key}" is not held.\n\n${await describeTarget(target)}`);
         return ExitCode.OK;
     }
     if (isatty(STDIN)) {

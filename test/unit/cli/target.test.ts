@@ -1,6 +1,12 @@
 import { join } from 'node:path';
 import { assert } from 'chai';
-import { rejectLocalhostFallback, resolveRunTarget, resolveTarget, type TargetOptions } from '../../../src/bin/target';
+import {
+    describeTarget,
+    rejectLocalhostFallback,
+    resolveRunTarget,
+    resolveTarget,
+    type TargetOptions,
+} from '../../../src/bin/target';
 import { writeConfig } from '../../cli/Cli';
 import { ROOT } from '../../docs/pages';
 import { afterTest } from '../../support/hooks';
@@ -175,6 +181,51 @@ suite('The configuration of the command line', () => {
                 assert.isUndefined(await refusalOf(parameters, uri, flags));
             });
         }
+    });
+
+    suite('is described without credentials', () => {
+        for (const [parameters, description] of [
+            [`connection: { uri: "rediss://user:${SECRET}@[::1]/3" }`, 'server: [::1]:6379; database 3; no key prefix'],
+            [
+                `connection: { uri: "unix:///run/redis.sock?db=2&password=${SECRET}" }`,
+                'server: /run/redis.sock; database 2; no key prefix',
+            ],
+            [
+                `host: one, credential: { password: ${SECRET} }, options: { db_num: 4, key_prefix: '"shop:"' }`,
+                'server: one:6379; database 4; key prefix "\\"shop:\\""',
+            ],
+            [
+                'connections: [{ uri: "redis://one/2" }, { host: two }], options: { topology: sentinel, sentinel_name: locks }',
+                'Sentinels: one:26379, two:26379; primary "locks"; database 2; no key prefix',
+            ],
+            [
+                'connections: [{ host: one }, { host: two }], options: { topology: cluster }',
+                'Cluster seeds: one:6379, two:6379; database 0; no key prefix',
+            ],
+            [
+                'connections: [{ uri: "tcp://one/1" }, { host: two }, { uri: "tcp://three/3" }], options: { topology: redlock }',
+                'Redlock nodes: one:6379 (database 1), two:6379 (database 0), three:6379 (database 3); no key prefix',
+            ],
+        ] as const) {
+            test(`as ${description}`, async () => {
+                const target = resolveTarget({ config: writeLock(parameters) });
+                assert.strictEqual(await describeTarget(target), `Configured ${description}.`);
+            });
+        }
+
+        test('as localhost if nothing gives an address', async () => {
+            setEnvironment({});
+            assert.include(await describeTarget(resolveTarget({})), 'server: localhost:6379;');
+        });
+
+        test('as the address of its discovery entry', async () => {
+            const config = writeConfig(
+                `- { descriptor: "pip-services:discovery:static:a:1.0", redis: { uri: "redis://:${SECRET}@one/5" } }\n` +
+                    '- { descriptor: "a:lock:redis:b:1.0", connection: { discovery_key: redis } }',
+            );
+            const description = await describeTarget(resolveTarget({ config }));
+            assert.strictEqual(description, 'Configured server: one:6379; database 5; no key prefix.');
+        });
     });
 
     test('keeps the top-level host of a file when it sets the port', () => {
