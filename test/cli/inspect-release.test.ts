@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { assert } from 'chai';
 import type { RedisLock } from '../../src';
+import { scriptKeysFor } from '../../src/store/redis/auxiliaryKeys';
 import { connectionSettings, openLock } from '../support/locks';
 import { waitForWaiters } from '../support/lockState';
 import { RedisServer } from '../support/RedisServer';
@@ -132,6 +133,74 @@ suite('redis-lock', () => {
                 waiters: 0,
                 firstWaiters: [],
             });
+        });
+    });
+
+    suite('for a key that exists, but lists no holder', () => {
+        const [lockKey, , holdersKey] = scriptKeysFor('shop:exports');
+        const RELEASE_FLAGS = [[], ['--force'], ['--holder', 'job-1']];
+        let service: RedisLock;
+
+        setup(async () => {
+            service = await openLock({ ...server.settings, 'options.key_prefix': 'shop:', 'options.ttl': 600_000 });
+        });
+
+        const onKey = (command: string, ...flags: string[]): Promise<CliResult> =>
+            cli(command, 'exports', '--key-prefix', 'shop:', ...flags);
+
+        /** Returns the message of a `release` that must fail, name its target and delete nothing. */
+        async function refusalOf(flags: readonly string[]): Promise<string> {
+            const keys = await server.client.keys('*');
+            const { stdout, stderr, exitCode } = await onKey('release', ...flags);
+            assert.deepEqual({ stdout, exitCode }, { stdout: '', exitCode: 1 });
+            assert.include(stderr, `${addressOf(server)}; database 0; key prefix "shop:"`);
+            assert.sameMembers(await server.client.keys('*'), keys);
+            return stderr;
+        }
+
+        for (const options of [{ permits: 2 }, { permits: 9, weight: 6 }, { mode: 'shared' }] as const) {
+            test(`inspect says when it expires, if the holders of ${JSON.stringify(options)} were evicted`, async () => {
+                await service.acquire(null, 'exports', options);
+                await server.client.del(holdersKey);
+                assert.isNull(await service.tryAcquire(null, 'exports', options));
+                const { stdout, exitCode } = await onKey('inspect');
+                assert.match(stdout, /^State: +blocked .*\nExpires: +in \d+m \d+s$/m);
+                assert.strictEqual(exitCode, 0);
+            });
+        }
+
+        for (const flags of RELEASE_FLAGS) {
+            test(`${['release', ...flags].join(' ')} advises waiting if the key expires`, async () => {
+                await service.acquire(null, 'exports', { permits: 2, owner: 'job-1' });
+                await server.client.del(holdersKey);
+                const message = await refusalOf(flags);
+                assert.match(message, /Wait until it expires in \d+m \d+s\./);
+                assert.notMatch(message, /\bdel/i);
+            });
+        }
+
+        suite('because it was copied without its TTL, and its holder has expired', () => {
+            setup(async () => {
+                const { holderId } = await service.acquire(null, 'exports', { permits: 2, owner: 'job-1' });
+                await server.client.multi().persist(lockKey).persist(holdersKey).zadd(holdersKey, 1, holderId).exec();
+            });
+
+            test('inspect says that it never expires, and names the target', async () => {
+                const { stdout } = await onKey('inspect');
+                assert.match(stdout, /^State: +blocked .*\nExpires: +never$/m);
+                assert.include(stdout, `${addressOf(server)}; database 0; key prefix "shop:"`);
+            });
+
+            for (const flags of RELEASE_FLAGS) {
+                test(`${['release', ...flags].join(' ')} names the Redis key whose deletion frees the lock`, async () => {
+                    const message = await refusalOf(flags);
+                    assert.notInclude(message, '"exports"');
+                    const [, name = ''] = /holders have stopped, delete .*"(.+)" on the primary/.exec(message) ?? [];
+                    assert.isNull(await service.tryAcquire(null, 'exports', { permits: 2 }));
+                    await server.client.del(name);
+                    assert.isNotNull(await service.tryAcquire(null, 'exports', { permits: 2 }));
+                });
+            }
         });
     });
 

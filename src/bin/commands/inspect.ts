@@ -1,4 +1,5 @@
 import type { LockHolder, LockInfo, LockWaiter, RedisLock } from '../../index';
+import { isBlocked } from '../blockedKey';
 import { ExitCode } from '../exitCodes';
 import {
     formatAge,
@@ -30,13 +31,21 @@ export async function inspect(
     return ExitCode.OK;
 }
 
-function formatLock({ key, holders, waiters, firstWaiters, expiresIn }: LockInfo): string {
+function formatLock(info: LockInfo): string {
+    const { key, holders, waiters, firstWaiters, expiresIn } = info;
     const ownHolders = holders.filter((holder) => !holder.foreign);
     const limits = semaphoreLimits([...ownHolders, ...firstWaiters]);
     const showsPermits = limits.length > 1;
     const summary = [['Key:', key]];
     const details: string[] = [];
-    if (holders.length === 0) {
+    if (isBlocked(info)) {
+        // A holder that the key does not list cannot renew it, so this expiry is final.
+        const expiry = expiresIn === Infinity ? 'never' : `in ${formatDuration(expiresIn)}`;
+        summary.push(
+            ['State:', 'blocked (the key exists but lists no holder, so every caller is refused)'],
+            ['Expires:', expiry],
+        );
+    } else if (holders.length === 0) {
         summary.push(['State:', 'free']);
     } else if (ownHolders.length === 0) {
         summary.push(['State:', 'held by a foreign holder'], ['Expires:', formatExpiry(expiresIn)]);
@@ -73,7 +82,7 @@ function formatUsage(holders: readonly LockHolder[], limits: readonly number[]):
     return `${inUse} in use, but the callers disagree on the limit: ${limits.map(formatLimit).join(', ')}`;
 }
 
-/** Redis cannot tell whether a holder is still renewing its lock, so the remaining TTL always says "unless renewed". */
+/** Redis cannot tell whether a holder is still renewing its lock, so a held key's TTL always says "unless renewed". */
 function formatExpiry(expiresIn: number): string {
     return expiresIn === Infinity ? 'never' : `in ${formatDuration(expiresIn)} unless renewed`;
 }

@@ -1,11 +1,13 @@
 import { isatty } from 'node:tty';
+import { readConfiguration } from '../../config/Configuration';
 import { validateKey } from '../../keys';
 import { describeLock, forceRelease } from '../../lock/administration';
-import type { LockHolder } from '../../lock/LockInfo';
+import type { LockHolder, LockInfo } from '../../lock/LockInfo';
 import { parseHolderId } from '../../store/holderId';
 import { forcedRelease, type LockStore, type StoredLock } from '../../store/LockStore';
+import { isBlocked } from '../blockedKey';
 import { ExitCode } from '../exitCodes';
-import { formatForeignValues, formatHolders, shortIdOf } from '../format';
+import { formatDuration, formatForeignValues, formatHolders, shortIdOf } from '../format';
 import { confirm, print, printMessage } from '../output';
 import { describeTarget, type Target } from '../target';
 
@@ -23,7 +25,9 @@ export interface ReleaseOptions {
 export async function release(store: LockStore, target: Target, key: string, options: ReleaseOptions): Promise<number> {
     validateKey(null, key);
     const before = await store.inspect(key);
-    const { holders } = describeLock(key, before);
+    const info = describeLock(key, before);
+    if (isBlocked(info)) return fail(`${adviseOnBlockedKey(info, target)} ${await describeTarget(target)}`);
+    const { holders } = info;
     const ownHolders = holders.filter((holder) => !holder.foreign);
     // The nodes of a Redlock can have different values, so a key can have both kinds of holder, or several foreign ones.
     const foreignCount = holders.length - ownHolders.length;
@@ -59,6 +63,24 @@ export async function release(store: LockStore, target: Target, key: string, opt
     // Release only the holders that were found above. A new holder that took over during the question keeps its lock.
     await releaseHolders(store, key, ownHolders);
     return failIfStillBlocked(key, valuesOf(before), await store.inspect(key));
+}
+
+/**
+ * Tells the operator to wait if the key expires, and to delete the key if it never does. A key with a TTL could expire
+ * before the operator deletes it, and the deletion would then hit the lock of its next holders.
+ *
+ * The advice to delete never shows the key without its prefix, because that name may belong to application data.
+ */
+function adviseOnBlockedKey({ key, expiresIn }: LockInfo, target: Target): string {
+    const reason = 'It lists no holder, but its holders may still be working, so nothing was released.';
+    if (expiresIn !== Infinity) {
+        return `Lock "${key}" is blocked. ${reason} Wait until it expires in ${formatDuration(expiresIn)}.`;
+    }
+    const redisKey = readConfiguration(target.config).settings.key_prefix + key;
+    return (
+        `The lock is blocked, and never expires. ${reason} ` +
+        `Once its holders have stopped, delete the Redis key ${JSON.stringify(redisKey)} on the primary.`
+    );
 }
 
 async function releaseHolders(store: LockStore, key: string, holders: readonly LockHolder[]): Promise<void> {
