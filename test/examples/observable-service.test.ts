@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { request } from 'node:http';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { assert } from 'chai';
 import { afterTest } from '../support/hooks';
 import { RedisServer } from '../support/RedisServer';
@@ -76,9 +77,11 @@ suite('The observable service', () => {
     });
 
     test('stops if REDIS_URI has only the CR of a Windows line ending', async () => {
-        const service = spawn(process.execPath, [SCRIPT], { env: { REDIS_URI: '\r', PORT: '0' }, stdio: 'ignore' });
+        const service = spawn(process.execPath, [SCRIPT], { env: { REDIS_URI: '\r', PORT: '0' } });
         afterTest(() => service.kill('SIGKILL'));
-        assert.deepEqual(await once(service, 'exit'), [1, null]);
+        const [stderr, exit] = await Promise.all([text(service.stderr), once(service, 'exit')]);
+        assert.match(stderr, /^Error: Set REDIS_URI to the address of Redis/m);
+        assert.deepEqual(exit, [1, null]);
     });
 
     test('answers after restify has been loaded', async () => {
