@@ -28,19 +28,12 @@ Controller()(Routes);
 for (const name of ['busy', 'invalid']) Get(name)(Routes.prototype, name, { value: Routes.prototype[name] });
 
 class OrderService {
-    work = process.argv.includes('--work-in-service') ? new RunningWork() : undefined;
-
     constructor(lock) {
         this.lock = lock;
     }
 
     ship(id) {
-        const ship = () => this.lock.withLock(null, `order:${id}`, () => console.log(`Shipped order ${id}`));
-        return this.work?.run(ship) ?? ship();
-    }
-
-    async onModuleDestroy() {
-        await this.work?.close();
+        return this.lock.withLock(null, `order:${id}`, () => console.log(`Shipped order ${id}`));
     }
 }
 Inject(AppLock)(OrderService, undefined, 0);

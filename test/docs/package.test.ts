@@ -428,9 +428,8 @@ suite('Packed package', function () {
                 assert.includeMembers(lines, ['error Scheduler The work failed.', 'Closing the lock']);
             });
 
-            test('the NestJS recipe finishes a job that calls a service, which has a RunningWork unless the page forbids it', () => {
-                const isForbidden = proseOf('docs/shutdown.md').includes('Do not give one to the services');
-                const output = project.node('out/nest.mjs', 'orders', ...(isForbidden ? [] : ['--work-in-service']));
+            test('the NestJS recipe finishes a job that calls a service without a RunningWork', () => {
+                const output = project.node('out/nest.mjs', 'orders');
                 assert.include(output, 'Shipped order 10\nSent the report\nClosing the lock\n');
             });
 
