@@ -22,7 +22,12 @@ export function printJson(value: unknown): void {
  */
 export function printMessage(message: string): void {
     const redacted = message.replace(/(password=).*/is, '$1***').replace(/\/\/(?!user:password@host).*@/s, '//***@');
-    writeStderr(`redis-lock: ${escapeControls(redacted)}\n`);
+    printUnmaskedMessage(redacted);
+}
+
+/** Prints one line to standard error. Use it only for a message that cannot contain the URI of a connection. */
+export function printUnmaskedMessage(message: string): void {
+    writeStderr(`redis-lock: ${escapeControls(message)}\n`);
 }
 
 /** Asks a question on standard error. Anything but a yes, including the end of the input, is a no. */

@@ -179,6 +179,17 @@ suite('redis-lock', () => {
             });
         }
 
+        test('release gives the whole name of a key that is a URL with an @', async () => {
+            const key = 'https://example.com/@alice';
+            await service.acquire(null, key, { permits: 2 });
+            await server.client
+                .multi()
+                .persist(`shop:${key}`)
+                .del(scriptKeysFor(`shop:${key}`)[2])
+                .exec();
+            assert.include((await cli('release', key, '--key-prefix', 'shop:')).stderr, `"shop:${key}"`);
+        });
+
         suite('because it was copied without its TTL, and its holder has expired', () => {
             setup(async () => {
                 const { holderId } = await service.acquire(null, 'exports', { permits: 2, owner: 'job-1' });

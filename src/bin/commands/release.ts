@@ -8,7 +8,7 @@ import { forcedRelease, type LockStore, type StoredLock } from '../../store/Lock
 import { isBlocked } from '../blockedKey';
 import { ExitCode } from '../exitCodes';
 import { formatDuration, formatForeignValues, formatHolders, shortIdOf } from '../format';
-import { confirm, print, printMessage } from '../output';
+import { confirm, print, printUnmaskedMessage } from '../output';
 import { describeTarget, type Target } from '../target';
 
 const STDIN = 0;
@@ -130,6 +130,7 @@ function isForeign(value: string): boolean {
 }
 
 function fail(message: string): number {
-    printMessage(message);
+    // Masking would take a part of a key such as `https://example.com/@alice` for a password, and name the wrong key.
+    printUnmaskedMessage(message);
     return ExitCode.FAILURE;
 }
