@@ -56,7 +56,7 @@ jobs:
               with:
                   node-version: '24'
                   cache: npm
-            - uses: mamba-org/setup-micromamba@v2
+            - uses: mamba-org/setup-micromamba@v3
               with:
                   environment-name: server
                   create-args: --channel conda-forge ${{ matrix.package }}
