@@ -52,7 +52,13 @@ export type ElectedCallback = (lease: Lease) => void | Cleanup | Promise<void | 
  * ```
  */
 export interface Election {
-    /** Whether this candidate is the leader now. This is a local check, like `lease.isHeld()`. */
+    /**
+     * Whether this candidate is the leader now. This is a local check, like `lease.isHeld()`.
+     *
+     * The election does not wait for work that has only tested `isLeader`, such as a job that a timer starts. That job
+     * can overlap with the next leader, even if the callback has started the timer. So the callback or its cleanup must
+     * **await** the job.
+     */
     readonly isLeader: boolean;
 
     /**
