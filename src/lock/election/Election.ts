@@ -94,9 +94,13 @@ export interface Election {
      * work that can fail later, such as a connection that listens for notifications, inside the callback, instead of
      * returning a cleanup.
      *
-     * If the callback itself must leave the election for good, call `resign` without awaiting it, or each would wait for
-     * the other. Do not call `lease.release()` instead: it frees the lock at once, so the cleanup would run beside
-     * the next leader.
+     * Neither the callback nor its cleanup may await `resign`, or anything that awaits it, such as your application's
+     * shutdown. That wait would never end, and the process would keep renewing the lock, so nobody would lead. From
+     * those two functions, start `resign` or the shutdown without awaiting it. The shutdown itself must still await
+     * `resign`, or `process.exit` cuts the running job off.
+     *
+     * Do not call `lease.release()` instead of `resign`: it frees the lock at once, so the cleanup would run beside the
+     * next leader.
      *
      * It is bound to its election, so it can be passed on, as in `process.on('SIGTERM', election.resign)`.
      */
