@@ -572,6 +572,14 @@ suite('redis-lock', () => {
             assert.strictEqual(await server.client.exists('order'), 1);
         });
 
+        test('escapes the control characters of a key in its messages on standard error', async () => {
+            const key = 'a\u001B[2J\nb';
+            const notHeld = await cli('release', key, '--holder', 'job-1');
+            await writeForeignValue(key);
+            const foreign = await cli('release', key);
+            for (const { stderr } of [notHeld, foreign]) assert.include(stderr, '"a\\u001b[2J\\u000ab"');
+        });
+
         test('neither deletes nor prints a foreign value', async () => {
             await writeForeignValue('session:42');
             const { stdout, stderr, exitCode } = await cli('release', 'session:42');
