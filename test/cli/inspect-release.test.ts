@@ -169,6 +169,20 @@ suite('redis-lock', () => {
             });
         }
 
+        for (const [command, answer] of [
+            ['inspect', /^State: +blocked .*\nExpires: .*\nWaiters: +1$/m],
+            ['release', /Lock "exports" is blocked\./],
+        ] as const) {
+            test(`${command} says that it is blocked if it has a waiter`, async () => {
+                await service.acquire(null, 'exports', { permits: 2 });
+                await server.client.del(holdersKey);
+                service.acquire(null, 'exports', { permits: 2 }).catch(() => undefined);
+                await waitForWaiters(service, 'exports', 1);
+                const { stdout, stderr } = await onKey(command);
+                assert.match(stdout + stderr, answer);
+            });
+        }
+
         for (const flags of RELEASE_FLAGS) {
             test(`${['release', ...flags].join(' ')} advises waiting if the key expires`, async () => {
                 await service.acquire(null, 'exports', { permits: 2, owner: 'job-1' });
