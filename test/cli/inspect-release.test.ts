@@ -193,6 +193,21 @@ suite('redis-lock', () => {
             });
         }
 
+        for (const command of ['inspect', 'release']) {
+            test(`${command} gives the time that the key has left`, async () => {
+                await service.acquire(null, 'exports', { permits: 2 });
+                await server.client.del(holdersKey);
+                const secondsLeft = async (): Promise<number> => Math.round((await server.client.pttl(lockKey)) / 1000);
+                const before = await secondsLeft();
+                const { stdout, stderr } = await onKey(command);
+                const after = await secondsLeft();
+                const [, minutes, seconds] = /in (\d+)m (\d+)s/.exec(stdout + stderr) ?? assert.fail(stdout + stderr);
+                const printed = Number(minutes) * 60 + Number(seconds);
+                assert.isAtMost(printed, before);
+                assert.isAtLeast(printed, after);
+            });
+        }
+
         test('release gives the whole name of a key that is a URL with an @', async () => {
             const key = 'https://example.com/@alice';
             await service.acquire(null, key, { permits: 2 });
