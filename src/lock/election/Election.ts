@@ -96,8 +96,8 @@ export interface Election {
      *
      * Neither the callback nor its cleanup may await `resign`, or anything that awaits it, such as your application's
      * shutdown. That wait would never end, and the process would keep renewing the lock, so nobody would lead. From
-     * those two functions, start `resign` or the shutdown without awaiting it. The shutdown itself must still await
-     * `resign`, or `process.exit` cuts the running job off.
+     * those two functions, start `resign` or the shutdown without awaiting or returning its promise. The shutdown
+     * itself must still await `resign`, or `process.exit` cuts the running job off.
      *
      * Do not call `lease.release()` instead of `resign`: it frees the lock at once, so the cleanup would run beside the
      * next leader.
