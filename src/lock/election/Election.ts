@@ -102,7 +102,7 @@ export interface Election {
      * Do not call `lease.release()` instead of `resign`: it frees the lock at once, so the cleanup would run beside the
      * next leader.
      *
-     * It is bound to its election, so it can be passed on, as in `process.on('SIGTERM', election.resign)`.
+     * It is bound to its election, so it can be passed on.
      */
     readonly resign: () => Promise<void>;
 }

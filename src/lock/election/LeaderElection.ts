@@ -88,7 +88,7 @@ export class LeaderElection implements Election {
         return this.#health === 'healthy';
     }
 
-    /** An arrow function, so that it also works without its object, as in `process.on('SIGTERM', election.resign)`. */
+    /** An arrow function, so that it also works without its object. */
     readonly resign = async (): Promise<void> => {
         this.stop(leaseEndedError('LOCK_ABORTED', this.#request.keys, 'is being released because the leader resigned'));
         await this.done.catch(() => undefined);
