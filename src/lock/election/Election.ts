@@ -3,6 +3,9 @@ import type { Lease } from '../../lease/Lease';
 /**
  * Stops the work that an {@link ElectedCallback} has started. It runs at the end of the leadership, and may be async.
  * The leader does not release its lock until the cleanup has finished.
+ *
+ * The cleanup runs after every term as leader, so it must not permanently close anything that the next term needs, such
+ * as a `RunningWork`.
  */
 export type Cleanup = () => unknown;
 
@@ -57,7 +60,7 @@ export interface Election {
      *
      * The election does not wait for work that has only tested `isLeader`, such as a job that a timer starts. That job
      * can overlap with the next leader, even if the callback has started the timer. So the callback or its cleanup must
-     * **await** the job.
+     * **await** the job. Prefer the loop of "Leader election" in docs/recipes.md to a timer.
      */
     readonly isLeader: boolean;
 
