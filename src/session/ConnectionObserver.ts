@@ -100,9 +100,9 @@ export class ConnectionObserver implements StoreListener {
         switch (warning.kind) {
             case 'notifications-missing': {
                 const message =
-                    'No notifications arrive from Redis at %s, so waiters poll every %d ms (options.retry_timeout). ' +
+                    'No notifications arrive from Redis at %s, so waiters poll instead. ' +
                     'Allow SUBSCRIBE, and PUBLISH in scripts, on the channels redis-lock:*.';
-                return telemetry.warnOnce(null, message, warning.address, settings.retry_timeout);
+                return telemetry.warnOnce(null, message, warning.address);
             }
             case 'fewer-replicas': {
                 const message =

@@ -81,7 +81,7 @@ function checkNotifications({ connections, settings }: Observations): Verdict[] 
             return receivesNotifications
                 ? ok(`Waiters receive notifications from ${source}.`)
                 : warning(
-                      `No notifications arrive from ${source}, so waiters poll every ${settings.retry_timeout} ms.`,
+                      `No notifications arrive from ${source}, so waiters poll instead.`,
                       'Allow SUBSCRIBE, and PUBLISH in scripts, on the channels redis-lock:*. A proxy or a managed service may not support them.',
                   );
         });

@@ -12,7 +12,7 @@ import { openObservedLock, TelemetryRecorder } from '../../support/telemetry';
 import { WaiterGroup } from '../../support/WaiterGroup';
 import { waitFor } from '../../support/waitFor';
 
-const MISSING_NOTIFICATIONS = /^warn .*No notifications arrive from Redis at 127.* poll every 10 ms/;
+const MISSING_NOTIFICATIONS = /^warn .*No notifications arrive from Redis at 127.* poll instead/;
 const FAST_POLLS = { 'options.retry_timeout': 10 };
 /** An `open` that waits for it fails the test. */
 const LONG_CONNECT_TIMEOUT = { 'options.connect_timeout': 600_000 };
