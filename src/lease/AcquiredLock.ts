@@ -44,7 +44,7 @@ export class AcquiredLock implements SessionMember, LossListener {
     #loss: (Loss & { isReported: boolean }) | undefined;
     /** The lock's entry in `session.members`. Present while `close` would have to act on one of the leases. */
     #membership: ListNode<SessionMember> | undefined;
-    /** The renewal that a nested call in a multi-key lock has started, while that renewal is in flight. */
+    /** The renewal that {@link AcquiredLock.joinOrStartRenewal} has started, while that renewal is in flight. */
     #sharedRenewal: { readonly ttl: number; readonly done: Promise<boolean> } | undefined;
 
     /** @param grant must have all keys of the request */
@@ -209,6 +209,18 @@ export class AcquiredLock implements SessionMember, LossListener {
         });
         this.#sharedRenewal = { ttl, done };
         return done;
+    }
+
+    /**
+     * Renews once in the background, if the lock is not renewed automatically, and reaches its caller with over a third
+     * of its TTL spent. The caller has chosen a TTL that covers its work, and does not know how much of that TTL a slow
+     * reply has used up.
+     *
+     * The caller does not wait for this renewal, because a slow or failed renewal would cost it a lock that it already
+     * has. After a failure, the lease keeps its deadline.
+     */
+    restartTtlIfLate(ttl: number): void {
+        if (!this.#isRenewing && this.monitor.isRenewalDue(ttl)) this.joinOrStartRenewal(ttl).catch(() => undefined);
     }
 
     // Membership in the session

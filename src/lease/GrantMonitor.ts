@@ -190,6 +190,11 @@ export class GrantMonitor {
         if (startsOrEnds) this.#scheduleWatchdog();
     }
 
+    /** Whether over a third of this TTL is spent, and `maxHoldTime` still allows a renewal to extend the lease. */
+    isRenewalDue(ttl: number): boolean {
+        return !this.#holdLimit?.isReached && ttl - this.untilExpiry() > ttl / RENEWALS_PER_TTL;
+    }
+
     /** Ensures that the watchdog fires at the deadline, even without automatic renewals. */
     observeExpiry(): void {
         if (this.#watchdog === undefined) this.#scheduleWatchdog();
