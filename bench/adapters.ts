@@ -104,6 +104,14 @@ export const publishLimit = ioredisAdapter('PUBLISH limit (no lock)', async ([pu
 
 export const thisLock = thisLockWith('this lock', {});
 
+/** A Redis user that may use no channel. */
+export const USER_WITHOUT_PUBSUB = { name: 'without-pubsub', password: 'benchmark' } as const;
+
+export const thisLockWithoutPubSub = thisLockWith('this lock without pub/sub', {
+    'credential.username': USER_WITHOUT_PUBSUB.name,
+    'credential.password': USER_WITHOUT_PUBSUB.password,
+});
+
 export function thisLockWith(name: string, settings: Settings): LockAdapter {
     return redisLockAdapter(name, settings, (lock) => {
         const acquire = async (keys: string | readonly string[]): Promise<Release> => {

@@ -5,7 +5,7 @@ import { RedisCluster } from '../test/support/RedisCluster';
 import { RedisServer } from '../test/support/RedisServer';
 import { TcpProxy } from '../test/support/TcpProxy';
 import { waitFor } from '../test/support/waitFor';
-import type { Target } from './adapters';
+import { USER_WITHOUT_PUBSUB, type Target } from './adapters';
 import { median, sum } from './statistics';
 
 const ONE_WAY_DELAY_MS = 1;
@@ -22,7 +22,8 @@ export interface Deployment {
 export type DeploymentName = 'loopback' | 'network' | 'cluster' | 'replicated' | 'redlock';
 
 export async function startDeployments(): Promise<Record<DeploymentName, Deployment>> {
-    const server = await RedisServer.startForSuite();
+    const { name, password } = USER_WITHOUT_PUBSUB;
+    const server = await RedisServer.startForSuite([], `user ${name} on >${password} ~* +@all resetchannels`);
     const nodes = await Promise.all(Array.from({ length: REDLOCK_NODES - 1 }, () => RedisServer.startForSuite()));
     const proxyPort = await startDelayingProxy(server.port);
     return {

@@ -25,7 +25,7 @@ export function renderReport(sections: readonly string[], { commit, versions, ar
 
 ![${CHART_TITLE}](benchmarks.svg)
 
-This page compares this lock with other Redis locks for Node.js. \`npm run bench\` generates the page, in about twelve \
+This page compares this lock with other Redis locks for Node.js. \`npm run bench\` generates the page, in about fourteen \
 minutes. The absolute figures depend on the machine, so run the benchmark on yours before you \
 [plan capacity](operations.md#capacity).
 

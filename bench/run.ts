@@ -1,6 +1,6 @@
 /**
  * Compares this lock with other Redis locks, and writes docs/benchmarks.md and
- * docs/benchmarks.svg. A full run takes about twelve minutes and needs an otherwise idle machine.
+ * docs/benchmarks.svg. A full run takes about fourteen minutes and needs an otherwise idle machine.
  *
  *     npm run bench -- [--only contended,uncontended] [--rounds 1] [--allow-idle]
  *

@@ -4,6 +4,7 @@ import {
     thisLock,
     thisLockGivingUp,
     thisLockWith,
+    thisLockWithoutPubSub,
     TTL_MS,
     type IoredisAdapter,
     type LockAdapter,
@@ -18,6 +19,7 @@ import {
     hotKey,
     OVERLOAD,
     overload,
+    randomArrivals,
     randomKeyPair,
     starvation,
     uncontended,
@@ -114,6 +116,22 @@ grant.`,
         workloads: [contended(4, 5, (client) => client.acquire('few'))],
         rounds: 7,
         roundMs: 1000,
+    },
+    arrivals: {
+        title: 'One key with random arrivals',
+        description: `One key on loopback receives 40 requests a second at random times, and each request holds it for \
+10 ms. Requests arrive whether or not the earlier ones have been served, so a lock that is slow to pass the key on builds \
+a backlog. In the row without pub/sub, the Redis user may use no channel, so the waiters \
+[poll](configuration.md#polling), as they do behind Codis or twemproxy.`,
+        deployment: 'loopback',
+        adapters: [thisLock, thisLockWithoutPubSub, redisSemaphore],
+        ratios: [
+            { of: thisLock, to: [redisSemaphore] },
+            { of: thisLockWithoutPubSub, to: [redisSemaphore] },
+        ],
+        workloads: [randomArrivals(40, 10)],
+        rounds: 3,
+        roundMs: 10_000,
     },
     hotKey: {
         title: 'Hot key with an empty critical section',

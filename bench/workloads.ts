@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isLockError } from '../src';
+import { Random } from '../test/support/Random';
 import type { LockClient, Release } from './adapters';
 import { countCommands, LEAD_IN_MS, runCaller, type CallerLog } from './callers';
 import { measureRoundTrip, readServerCpu, type Deployment } from './deployments';
@@ -197,6 +198,35 @@ export const overload: Workload = async ({ clients }, durationMs) => {
         [COLUMN.completed]: (1000 * completed) / durationMs,
     };
 };
+
+/**
+ * Requests for one key arrive at random times (a Poisson process), whether or not earlier ones have been served. Each
+ * participant has its own generator with the same seed, so within a round, all of them get the same arrivals.
+ */
+export function randomArrivals(requestsPerSecond: number, workMs: number): Workload {
+    const generators = new Map<string, Random>();
+    return async ({ name, clients }, durationMs) => {
+        const random = generators.get(name) ?? new Random(1);
+        generators.set(name, random);
+        const nextGapMs = (): number => (-1000 * Math.log(1 - random.next())) / requestsPerSecond;
+        const measureWait = async (client: LockClient): Promise<number> => {
+            const requestedAt = now();
+            const release = await client.acquire('arrivals');
+            const wait = now() - requestedAt;
+            await sleep(workMs);
+            await release();
+            return wait;
+        };
+        const requests: Promise<number>[] = [];
+        const startedAt = now();
+        for (let dueAt = startedAt; dueAt < startedAt + durationMs; dueAt += nextGapMs()) {
+            if (dueAt > now()) await sleep(dueAt - now());
+            requests.push(measureWait(clientAt(clients, requests.length)));
+        }
+        const waits = await Promise.all(requests);
+        return { [COLUMN.p50Wait]: median(waits), [COLUMN.p99Wait]: quantile(waits, 0.99) };
+    };
+}
 
 /** Picks two different keys out of `keyCount`, like the accounts of a transfer. */
 export function randomKeyPair(keyCount: number): string[] {
